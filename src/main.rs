@@ -1,7 +1,8 @@
 //! The `balas` executable, which acts as the server, a Sentinel or one of the tools. The first argument or the program
 //! name (such as `redis-cli`) selects the role.
 //!
-//! Start with `run`, which dispatches to `process::serve` for a server and to the `admin` crate for most tools.
+//! Start with `dispatch`, which either runs a tool (most are in the `admin` crate) or parses a server's configuration.
+//! For a server, `main` then calls `process::prepare` and `process::run`.
 #![deny(clippy::print_stdout, clippy::print_stderr)] // They panic on a write error.
 
 use client::secrets;
@@ -51,7 +52,7 @@ fn main() -> ExitCode {
         DispatchOutcome::Serve(start) => start,
         DispatchOutcome::Exit(code) => return code,
     };
-    // This is the only thread again, so `prepare` may fork.
+    // The dispatch thread has exited, so the process is single-threaded and `prepare` can safely fork.
     match process::prepare(*start).and_then(|prepared| on_new_thread(|| process::run(prepared))) {
         Ok(code) => ExitCode::from(code as u8),
         Err(error) => {
@@ -139,13 +140,13 @@ fn is_meant_as_command(words: &[&str], has_stock_name: bool) -> bool {
 
 /// Converts a tool's arguments back to their original bytes, and hides passwords from `ps`.
 fn tool_args(args: &[String]) -> Vec<OsString> {
-    // On failure, the password stays visible, as it does with redis-cli.
+    // Ignore errors: the password just stays visible, as it does with redis-cli.
     let _ = os::title::hide_args(&passwords(args));
     args.iter().map(|arg| OsString::from_vec(bytes_of(arg).to_vec())).collect()
 }
 
-/// Returns the arguments of a tool that contain a password: the values of options such as `-a x` and `--pass=x`, and
-/// URIs with a login.
+/// Returns the tool arguments that contain a password: the values of options such as `-a x` and `--pass=x`, and URIs
+/// with credentials.
 fn passwords(args: &[String]) -> Vec<String> {
     const OPTIONS: [&str; 8] = [
         "-a",
@@ -176,13 +177,14 @@ fn checked(code: std::io::Result<i32>) -> ExitCode {
     }
 }
 
-/// Returns the role for the name of a Redis tool, like `redis-cli`.
+/// Returns the role implied by the program name, such as `cli` for `redis-cli`.
 fn role_by_name(called: &str) -> Option<&'static str> {
     const ROLES: [&str; 5] = ["sentinel", "check-rdb", "check-aof", "cli", "benchmark"];
     ROLES.into_iter().find(|role| called.ends_with(&format!("-{role}")))
 }
 
-/// Removes `--sentinel`, unless a name and a value follow. Then it is a directive, as in `--sentinel monitor …`.
+/// Removes the `--sentinel` flag. If a name and a value follow, as in `--sentinel monitor …`, it is a directive and is
+/// kept.
 fn without_sentinel_flag(args: &[String]) -> Vec<String> {
     let is_directive = |at: usize| args[at + 1..].iter().take_while(|arg| !arg.starts_with('-')).count() >= 2;
     let kept = args.iter().enumerate().filter(|(at, arg)| *arg != "--sentinel" || is_directive(*at));
@@ -193,7 +195,7 @@ fn mode_of(args: &[String], default: Mode) -> Mode {
     if args.iter().any(|arg| arg == "--sentinel") { Mode::Sentinel } else { default }
 }
 
-/// Returns the text of an error without passwords, followed by a suggestion if a directive is mistyped.
+/// Formats an error with passwords redacted, and appends a suggestion if a directive is mistyped.
 fn describe(error: &ConfigError) -> String {
     let advice = error
         .unknown_directive()
@@ -208,7 +210,7 @@ fn configure(args: &[String], mode: Mode) -> DispatchOutcome {
             ExitCode::SUCCESS
         }
         Ok(server_args::CliAction::Help) => {
-            // As in Redis, `--help` writes to stderr and returns an error.
+            // As in Redis, `--help` writes to stderr and exits with a nonzero status.
             complain!("{}", server_args::HELP);
             ExitCode::FAILURE
         }

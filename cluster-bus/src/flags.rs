@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A set of node flags. The bits are the same as in messages.
+/// A set of node flags. The bit values match the wire format.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct NodeFlags(u16);
 
@@ -20,18 +20,18 @@ impl NodeFlags {
     pub const NOADDR: NodeFlags = NodeFlags(64);
     /// Every new link to the node starts with MEET, until the node replies.
     pub const MEET: NodeFlags = NodeFlags(128);
-    /// Replicas of other masters can migrate to this master if it has none.
+    /// Replicas of other masters may migrate to this master when it has no working replica.
     pub const MIGRATE_TO: NodeFlags = NodeFlags(256);
     /// A replica with `cluster-replica-no-failover yes`.
     pub const NOFAILOVER: NodeFlags = NodeFlags(512);
-    /// In a header: the sender understands the short header of Valkey 8. No other server sets it.
+    /// Set in a message header if the sender supports Valkey 8's light header. Only Valkey sets this flag.
     pub(crate) const VALKEY: NodeFlags = NodeFlags(2048);
 
     /// PFAIL or FAIL.
     pub const FAILING: NodeFlags = NodeFlags(4 | 8);
     /// MASTER or REPLICA.
     pub const ROLE: NodeFlags = NodeFlags(1 | 2);
-    /// The flags that are taken from gossip about an unknown node.
+    /// The flags that are copied from a gossip entry when it introduces a new node.
     pub(crate) const GOSSIPED: NodeFlags = NodeFlags(1 | 2 | 4 | 8 | 256 | 512);
 
     pub const fn from_bits(bits: u16) -> NodeFlags {

@@ -12,7 +12,7 @@ macro_rules! id_type {
         pub struct $name([u8; ID_LEN]);
 
         impl $name {
-            /// Returns `None` unless `bytes` are 40 characters of `0-9a-z`. Redis accepts these, but generates only
+            /// Parses an ID of 40 characters in `0-9a-z`. Redis accepts that whole range, although it generates only
             /// hexadecimal digits.
             pub fn parse(bytes: &[u8]) -> Option<$name> {
                 let id: [u8; ID_LEN] = bytes.try_into().ok()?;
@@ -58,7 +58,7 @@ id_type! {
 }
 
 id_type! {
-    /// The name of an atomic slot migration, which is the same on both sides.
+    /// The ID of an atomic slot migration, shared by the source and the target.
     MigrationId
 }
 
@@ -87,8 +87,8 @@ impl fmt::Debug for Epoch {
 /// The length of the IP field in messages, including the NUL at the end.
 pub(crate) const IP_FIELD_LEN: usize = 46;
 
-/// The IP address that a node announces, or a host name, as text of at most 45 bytes. It is `Copy`, because each
-/// heartbeat contains several.
+/// The IP address or host name that a node announces, as text of at most 45 bytes. Stored inline to avoid allocations,
+/// because each heartbeat contains several addresses.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeIp {
     len: u8,
@@ -158,7 +158,7 @@ impl fmt::Debug for NodeIp {
     }
 }
 
-/// The address of a node. A port is 0 if there is none.
+/// The address of a node. Unused ports are 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Address {
     pub ip: NodeIp,

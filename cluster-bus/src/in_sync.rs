@@ -23,7 +23,7 @@ pub struct InSyncSet {
     pub members: Vec<NodeId>,
 }
 
-/// A voter's record of a vote that may have elected its candidate. A pledge never expires.
+/// A master's record that it voted for a candidate, which may therefore have been elected. A pledge never expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VotePledge {
     pub shard: ShardId,

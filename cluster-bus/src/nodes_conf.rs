@@ -7,12 +7,12 @@
 //!      [allKnowReelection 1] [transfer <migration>]… [discardedSlots <first>-<last>,…] [masterImport <slot>:<id>]…
 //! ```
 //!
-//! Redis 7.2 added the aux fields. This module reads both formats, and writes the 7.2 format. Redis 7.0 treats the aux
-//! fields as a host name, and drops them after the first heartbeats. Addresses are only hints: a node with a known ID
-//! is accepted from another address.
+//! Redis 7.2 added the aux fields. This module reads lines with or without them, and writes the 7.2 format. Redis 7.0
+//! treats the aux fields as a host name, and drops them after the first heartbeats. Addresses are only hints: a node
+//! with a known ID is accepted even if its address has changed.
 //!
-//! Valkey's aux fields for [client-facing addresses](ClientFacingInfo) are read but not written. Servers reject a file with
-//! unknown fields, and every heartbeat carries these values anyway.
+//! Valkey's aux fields for [client-facing addresses](ClientFacingInfo) are read but not written, because Redis rejects
+//! a file with unknown fields. Nothing is lost, since every heartbeat carries these values.
 //!
 //! CLUSTER NODES returns the same lines without aux fields.
 
@@ -35,28 +35,30 @@ pub struct NodesConf {
     pub nodes: Vec<NodeRecord>,
     pub current_epoch: Epoch,
     pub last_vote_epoch: Epoch,
-    /// The candidates that may still win with a vote of this node. Redis ignores them.
+    /// The candidates that received this node's vote and may still win. Redis ignores this variable.
     pub open_votes: Vec<NodeId>,
-    /// The newest in-sync set of each synchronous shard. `pledges` holds the votes that still bind this node. Redis
-    /// ignores both.
+    /// The newest in-sync set (the nodes eligible for promotion) of each shard that replicates synchronously. Redis
+    /// ignores this variable.
     pub in_sync_sets: Vec<InSyncSet>,
+    /// The past votes that still bind this node. Redis ignores this variable.
     pub pledges: Vec<VotePledge>,
     /// The replicas that this master is removing from its in-sync set.
     pub leaving_members: Vec<NodeId>,
-    /// All nodes have reported that they support re-election. This is saved because a node that is down cannot report
-    /// it again.
+    /// Whether every node has reported that it supports re-election of a master. This is persisted because, after a
+    /// restart, nodes that are down cannot repeat their reports.
     pub all_know_reelection: bool,
-    /// The atomic migrations of this node's shard, and the slots whose keys were deleted after earlier ones.
+    /// The atomic slot migrations that involve this node's shard.
     pub transfers: Vec<Transfer>,
+    /// The slots whose keys were deleted after earlier atomic migrations.
     pub discarded_slots: SlotSet,
     /// The slots that this replica's master is importing key by key, each with its source.
     pub master_imports: Vec<(Slot, NodeId)>,
-    /// The file contains the line `vars`, which Redis always writes last. If it is missing, the file is damaged or was
-    /// edited, and this node may have forgotten a vote.
+    /// Whether the file contains the `vars` line, which Redis always writes last. Without that line, the file is
+    /// damaged or was edited, and this node may have forgotten a vote.
     pub saw_vars: bool,
 }
 
-/// The line of one node.
+/// One node's line in nodes.conf or CLUSTER NODES.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRecord {
     pub id: NodeId,
@@ -72,9 +74,9 @@ pub struct NodeRecord {
     pub config_epoch: Epoch,
     pub connected: bool,
     pub slots: SlotSet,
-    /// The slots that are being migrated to other nodes. Only the line of this node has them.
+    /// The slots being migrated, each with its target node. Present only in the MYSELF line.
     pub migrating: Vec<(Slot, NodeId)>,
-    /// The slots that are being imported from other nodes. Only the line of this node has them.
+    /// The slots being imported, each with its source node. Present only in the MYSELF line.
     pub importing: Vec<(Slot, NodeId)>,
 }
 
@@ -83,7 +85,7 @@ pub struct NodeRecord {
 pub enum NodeLineFormat {
     /// nodes.conf, with aux fields.
     File,
-    /// A client: CLUSTER NODES, CLUSTER REPLICAS.
+    /// A reply to CLUSTER NODES or CLUSTER REPLICAS, without aux fields.
     Client,
 }
 
@@ -109,9 +111,9 @@ pub enum ConfProblem {
     Number(String),
     Slot(String),
     Vars,
-    /// The name of a variable whose value is invalid.
+    /// The named variable has an invalid value.
     Value(&'static str),
-    /// Several nodes have the flag MYSELF, or none has.
+    /// The number of nodes flagged MYSELF is not exactly one.
     Myself,
     /// Two lines have the same ID.
     Repeated(NodeId),
@@ -216,7 +218,7 @@ impl NodesConf {
         Ok(())
     }
 
-    /// Returns the text of the file.
+    /// Serializes the configuration in nodes.conf format.
     pub fn text(&self, tls_primary: bool) -> String {
         let mut text = String::new();
         for node in &self.nodes {
@@ -276,7 +278,7 @@ impl NodeRecord {
         Ok(record)
     }
 
-    /// `ip:port@bus-port,hostname,aux=value…`
+    /// Parses `ip:port@bus-port,hostname,aux=value…`.
     fn parse_endpoint(&mut self, text: &str, tls_primary: bool) -> Result<(), ConfProblem> {
         let bad = || ConfProblem::Address(text.to_owned());
         let mut parts = text.split(',');
@@ -337,7 +339,7 @@ impl NodeRecord {
         Ok(())
     }
 
-    /// Appends the line of this node, without a line break.
+    /// Appends this record to `out` as one line, without a trailing newline.
     pub fn write_line(&self, out: &mut String, reader: NodeLineFormat, tls_primary: bool) {
         let address = &self.address;
         let (port, other_name, other_port) = if tls_primary {

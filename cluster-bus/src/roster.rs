@@ -1,7 +1,8 @@
-//! Decides which replicas a synchronous master waits for, in both cluster and standalone mode.
+//! Decides which replicas a master waits for under synchronous replication, in both cluster and standalone mode.
 //!
-//! The *in-sync set* names the nodes that may be promoted in a failover. A new set takes effect once the *voters*,
-//! which decide failovers, have *stored* it. A replica is *listed* if it is in the newest set.
+//! The *in-sync set* names the nodes that may be promoted in a failover. A new set takes effect once it has been
+//! *stored* by the *voters*, the nodes that decide failovers. A replica is *listed* if it is in the newest set. The
+//! master checks its replicas periodically, in *review rounds*, and moves them between these states:
 //!
 //! ```text
 //!               keeps up              has all committed writes
@@ -18,10 +19,11 @@
 const TIMEOUT_MS: i64 = 600;
 /// How long a replica may be disconnected before it is dropped. This allows for its reconnect delay of 100 ms.
 const RECONNECT_MS: i64 = 200;
-/// The longer timeout for a responsive but lagging replica, if dropping it would cause writes to be refused.
+/// The longer timeout that applies to a responsive but lagging replica when dropping it would leave too few replicas to
+/// accept writes.
 const TIMEOUT_IF_NEEDED_MS: i64 = 5000;
 /// The maximum time that one round or tick counts toward a peer's timeout. A longer gap means that this process was
-/// stalled.
+/// stalled, which must not count against the peer.
 pub(crate) const STEP_MAX_MS: i64 = 200;
 
 /// The master's state during one review of its replicas. There are about ten rounds per second.
@@ -34,7 +36,7 @@ pub struct ReviewRound {
     pub asked_offset: u64,
     /// `min-sync-replicas`.
     pub min_replicas: usize,
-    /// A slow command keeps the master from reading acknowledgements.
+    /// Whether a slow command is preventing the master from reading acknowledgments.
     pub is_busy: bool,
 }
 
@@ -44,9 +46,9 @@ pub struct RosterReplica<Id> {
     pub id: Id,
     /// The offset that the replica has acknowledged on its current connection.
     pub acked_offset: Option<u64>,
-    /// The replica has confirmed since the last round that it receives the master's messages.
+    /// Whether the replica has confirmed, since the last round, that it is receiving the master's messages.
     pub has_answered: bool,
-    /// The replica reports that it is receiving or applying a write. That time does not count as lag.
+    /// Whether the replica reports that it is receiving or applying a write. Time spent doing so does not count as lag.
     pub is_applying: bool,
     pub is_eligible: bool,
     /// The replica would be able to run for election if it were in the in-sync set.
@@ -63,7 +65,7 @@ pub enum DropReason {
     Ineligible,
 }
 
-/// A change of a replica's membership.
+/// A change in a replica's membership of the in-sync set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RosterChange {
     Listed,
@@ -97,10 +99,10 @@ enum State {
 struct AwaitedReplica<Id> {
     id: Id,
     state: State,
-    /// A voter may consider the replica a member of the in-sync set.
+    /// Whether the replica could be elected, because some voter may consider it a member of the in-sync set.
     is_electable: bool,
-    /// The replica has already rejoined once since the last set was stored. Rejoining again would further delay the
-    /// next set.
+    /// Whether the replica has rejoined since the last set was stored. It may rejoin only once, so that a flapping
+    /// replica cannot keep delaying the next set.
     has_returned: bool,
     acked_offset: u64,
     offline_ms: i64,
@@ -169,18 +171,18 @@ impl<Id> AwaitedReplica<Id> {
 }
 
 impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
-    /// Creates a roster from replicas that have all acknowledged writes.
+    /// Creates a roster with `members` already listed. Each member must hold every acknowledged write.
     pub fn new(members: impl IntoIterator<Item = Id>) -> ReplicaRoster<Id> {
         let awaited = members.into_iter().map(|id| AwaitedReplica::new(id, State::Listed)).collect();
         ReplicaRoster { awaited, still_complete: Vec::new(), last: None }
     }
 
-    /// Returns the replicas whose acknowledgements a reply needs.
+    /// Returns the replicas that must acknowledge a write before the master replies to the client.
     pub fn awaited(&self) -> impl Iterator<Item = &Id> {
         self.awaited.iter().map(|replica| &replica.id)
     }
 
-    /// Returns the replicas of the newest set.
+    /// Returns the replicas in the newest in-sync set.
     pub fn listed(&self) -> impl Iterator<Item = &Id> {
         self.awaited.iter().filter(|replica| replica.state == State::Listed).map(|replica| &replica.id)
     }
@@ -216,7 +218,8 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
 
     /// Runs one review round, and returns the membership changes. If there are any, a new set must be stored.
     ///
-    /// Requires: `round` was read while replies waited for all of [`ReplicaRoster::awaited`].
+    /// Requires: when `round` was sampled, client replies were already waiting for every replica in
+    /// [`ReplicaRoster::awaited`].
     pub fn review(&mut self, round: ReviewRound, peers: &[RosterReplica<Id>]) -> Vec<(Id, RosterChange)> {
         let is_first = self.last.is_none();
         let last = self
@@ -259,7 +262,8 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
         changes
     }
 
-    /// Stops waiting for dropped replicas. Requires: the set with the latest change is stored.
+    /// Stops waiting for dropped replicas. Requires: the voters have stored a set that includes the latest membership
+    /// change.
     pub fn set_stored(&mut self) {
         for replica in self.awaited.extract_if(.., |replica| replica.is_dropped()) {
             if replica.is_electable && !self.still_complete.contains(&replica.id) {

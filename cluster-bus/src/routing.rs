@@ -15,18 +15,18 @@ pub(crate) const NO_OWNER: u16 = u16::MAX;
 pub struct RouteNode {
     pub id: NodeId,
     pub address: Address,
-    /// Empty if the node announces none.
+    /// The announced host name, or empty if there is none.
     pub hostname: String,
     pub for_clients: ClientFacingInfo,
     pub is_master: bool,
-    /// If it is a replica: the index of its master in [`RoutingTable::nodes`].
+    /// For a replica, the index of its master in [`RoutingTable::nodes`].
     pub master: Option<u16>,
     /// The node is flagged FAIL.
     pub failed: bool,
 }
 
-/// The cluster state that commands need. [`Machine::routing`](crate::Machine::routing) returns a new one after each
-/// [`Action::RoutingChanged`](crate::Action::RoutingChanged).
+/// A snapshot of the cluster state needed to route commands. Call [`Machine::routing`](crate::Machine::routing) for a
+/// new table after each [`Action::RoutingChanged`](crate::Action::RoutingChanged).
 #[derive(Clone, PartialEq, Eq)]
 pub struct RoutingTable {
     /// The index of each slot's owner in `nodes`, or `NO_OWNER`.
@@ -35,7 +35,7 @@ pub struct RoutingTable {
     pub(crate) mine: SlotSet,
     /// All nodes, except those in the handshake.
     pub nodes: Vec<RouteNode>,
-    /// The index of this node.
+    /// The index of this node in `nodes`.
     pub me: u16,
     /// The slots that this node is migrating, in ascending order, with the index of the target.
     pub migrating: Vec<(Slot, u16)>,
@@ -43,17 +43,18 @@ pub struct RoutingTable {
     pub importing: Vec<(Slot, u16)>,
     /// The slots that are part of an atomic migration and not owned by this shard. Clients must not see their keys.
     pub hidden: SlotSet,
-    /// The slots that this master is handing over. Commands for them wait.
+    /// The slots that this master is handing over at the end of an atomic migration. Commands for these slots wait.
     pub held: SlotSet,
     /// The slots that this master is handing over to a failed target. Commands for them fail.
     pub stranded: SlotSet,
     /// None of the slots is migrating, importing, held or stranded.
     pub(crate) is_settled: bool,
-    /// The cluster state is ok.
+    /// Whether `cluster_state` is `ok`.
     pub state_ok: bool,
-    /// What this node is waiting for, if the cluster state has not been ok since startup.
+    /// The reason this node is still waiting after a restart, if `cluster_state` has not been `ok` since startup.
     pub restart_wait: Option<RestartWait>,
-    /// This node may accept writes only until [`Machine::writes_until_ms`](crate::Machine::writes_until_ms).
+    /// Whether this node needs a write lease, meaning that it may accept writes only until
+    /// [`Machine::writes_until_ms`](crate::Machine::writes_until_ms).
     pub needs_lease: bool,
     pub current_epoch: Epoch,
 }
@@ -74,7 +75,7 @@ impl RoutingTable {
         self.owner_index(slot).map(|index| self.node(index))
     }
 
-    /// Returns a node. Requires: `index` is from this table.
+    /// Returns the node at `index`. Requires: `index` came from this table.
     #[inline]
     pub fn node(&self, index: u16) -> &RouteNode {
         &self.nodes[usize::from(index)]
@@ -90,15 +91,15 @@ impl RoutingTable {
         self.mine.contains(slot)
     }
 
-    /// Returns whether this node or its master owns the slot. Then this node can serve reads after READONLY, and shard
-    /// channels.
+    /// Returns whether this node or its master owns the slot. If so, this node can serve READONLY clients and shard
+    /// channels for the slot.
     #[inline]
     pub fn is_in_my_shard(&self, slot: Slot) -> bool {
         let owner = self.owners[slot.index()];
         owner != NO_OWNER && (owner == self.me || Some(owner) == self.myself().master)
     }
 
-    /// Returns the slots that were in this node's shard `before`, and belong to another one now.
+    /// Returns the slots that have moved from this node's shard to another shard since the table `before`.
     pub fn left_my_shard(&self, before: &RoutingTable) -> Vec<Slot> {
         let shard = |table: &RoutingTable| (table.me, table.myself().master);
         if shard(self) == shard(before) && self.owners == before.owners {
@@ -119,7 +120,8 @@ impl RoutingTable {
         self.migrating_to(slot).is_some() || self.importing_from(slot).is_some()
     }
 
-    /// Returns the node to which a slot is being migrated. Clients are redirected to it for missing keys (ASK).
+    /// Returns the node to which a slot is being migrated. Requests for missing keys get an ASK redirection to that
+    /// node.
     pub fn migrating_to(&self, slot: Slot) -> Option<&RouteNode> {
         self.other_side(&self.migrating, slot)
     }

@@ -22,7 +22,7 @@ pub enum Stage {
     Released,
     /// The slots have another owner, and their keys must be deleted.
     Left,
-    /// The source keeps the slots.
+    /// The migration was canceled, and the source keeps the slots.
     Withdrawn,
     Importing,
     /// The target's shard has all keys and writes, and takes the slots if they are released.
@@ -33,7 +33,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// Each stage with its name in nodes.conf. The index is its encoding in messages.
+    /// Each stage with its name in nodes.conf. Bus messages encode a stage as its index in this array.
     const ALL: [(Stage, &'static str); 9] = [
         (Stage::Exporting, "exporting"),
         (Stage::Offered, "offered"),
@@ -55,7 +55,7 @@ impl Stage {
         use Stage::*;
         match self {
             Exporting => matches!(next, Offered | Withdrawn),
-            // A third master can take offered slots.
+            // `Left` can follow directly, because a third master may claim the slots while they are offered.
             Offered => matches!(next, Released | Left | Withdrawn),
             Released => matches!(next, Left | Withdrawn),
             Importing => matches!(next, Prepared | Abandoned),
@@ -74,10 +74,10 @@ impl Stage {
 pub struct Transfer {
     pub name: MigrationId,
     pub stage: Stage,
-    /// The master of the other side.
+    /// The master on the other side of the migration.
     pub peer: NodeId,
-    /// The peer uses Valkey's protocol: the source's permission to take the slots is final, and no stages are exchanged
-    /// on the bus.
+    /// Whether the peer uses Valkey's migration protocol, in which the source cannot revoke its permission to take the
+    /// slots, and no stages are exchanged on the bus.
     pub has_stock_peer: bool,
     pub slots: SlotSet,
 }
@@ -88,7 +88,7 @@ impl Transfer {
         self.stage = next;
     }
 
-    /// Reads what [`Display`](fmt::Display) writes: `name:stage:peer:balas:0-5,10-10`.
+    /// Parses the [`Display`](fmt::Display) format: `name:stage:peer:balas:0-5,10-10`.
     pub fn parse(text: &str) -> Option<Transfer> {
         let [name, stage, peer, kind, slots] = text.split(':').collect::<Vec<_>>()[..] else { return None };
         Some(Transfer {

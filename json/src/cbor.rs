@@ -1,4 +1,5 @@
-//! Reads the CBOR in which Redis 8.8 saves documents. Arrays of numbers can be the typed arrays of RFC 8746.
+//! Decodes CBOR, the format in which Redis 8.8 saves JSON documents. Numeric arrays may be encoded as RFC 8746 typed
+//! arrays.
 
 use crate::parse::MAX_STORED_DEPTH;
 use crate::value::{Names, Number, PackedType, Value};

@@ -24,7 +24,7 @@ impl CopyMode {
 }
 
 impl Location {
-    /// Returns whether a value with this [depth](View::depth) may be put here.
+    /// Returns whether a value of this [depth](View::depth) can be stored here without exceeding the nesting limit.
     pub fn has_room_for(&self, depth: usize) -> bool {
         self.depth() + depth <= MAX_DEPTH
     }
@@ -100,7 +100,7 @@ impl Value {
         };
     }
 
-    /// Removes a member or an element, and returns whether there was one.
+    /// Removes the object member or array element at `location`, and returns whether it existed.
     pub fn remove(&mut self, location: &Location) -> bool {
         let Some((edge, to_parent)) = location.0.split_last() else { return false };
         let remove = |parent: &mut Value| match (parent.view(), edge.view()) {
@@ -114,8 +114,8 @@ impl Value {
         self.update_within(to_parent, remove) == Some(true)
     }
 
-    /// Replaces the matches, or adds the member. Returns whether anything was written. As in Redis, locations where the
-    /// value would exceed the nesting limit are skipped.
+    /// Writes `value` to `target`, either replacing the matched values or adding a new object member. Returns whether
+    /// anything was written. As in Redis, locations where the value would exceed the nesting limit are skipped.
     pub fn set(&mut self, target: Target, value: &Value, copies: CopyMode) -> bool {
         match target {
             Target::NewMember(location) => self.add(&location, value),
@@ -126,7 +126,7 @@ impl Value {
         }
     }
 
-    /// Like [`Value::set`], but applies a merge patch of RFC 7396 to the matches.
+    /// Like [`Value::set`], but applies an RFC 7396 merge patch to the matched values.
     pub fn merge(&mut self, target: Target, patch: &Value, copies: CopyMode) -> bool {
         match target {
             Target::NewMember(location) => self.add(&location, patch),
@@ -167,8 +167,8 @@ impl Value {
         if self.view().as_object().is_none() {
             *self = Value::EMPTY_OBJECT;
         }
-        // New members are collected and added together. A removal moves the object's last member into the gap, so the
-        // pending members must be added before it to get the same member order as adding them one by one.
+        // Add new members in batches. Removing a member moves the object's last member into the gap, so flush the batch
+        // before each removal to get the same member order as adding them one by one.
         let (mut names, mut values) = (Names::default(), Vec::new());
         for (name, patch) in members.iter() {
             if patch.is_null() {

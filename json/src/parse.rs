@@ -7,7 +7,8 @@ use crate::value::{FloatType, MAX_DEPTH, Names, Number, Value};
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 
-/// Maximum nesting depth of a loaded document. Other servers can be configured to allow more than [`MAX_DEPTH`].
+/// Maximum nesting depth of a document loaded from an RDB file or DUMP payload. It exceeds [`MAX_DEPTH`] because the
+/// server that saved the document may have been configured with a higher limit.
 pub(crate) const MAX_STORED_DEPTH: usize = 256;
 
 #[derive(Debug, thiserror::Error)]
@@ -30,8 +31,8 @@ impl Value {
         Builder::new(None, MAX_DEPTH).parse(text)
     }
 
-    /// Parses text, rounding the numbers in each array to `floats`. Rounding stops at the array's first non-numeric
-    /// element.
+    /// Parses `text`, rounding the numbers in each array to the precision given by `floats`. Rounding stops at the
+    /// array's first non-numeric element.
     pub fn parse_rounded(text: &[u8], floats: Option<FloatType>) -> Result<Value, ParseError> {
         Builder::new(floats, MAX_DEPTH).parse(text)
     }
@@ -52,8 +53,8 @@ struct Builder {
     names: Names,
     floats: Option<FloatType>,
     levels_left: usize,
-    /// Whether only `levels_left` limits the depth. Otherwise the recursion limit of `serde_json` also applies, which
-    /// produces the same error as Redis.
+    /// Whether to disable the recursion limit of `serde_json`, so that only `levels_left` limits the depth. The limit
+    /// is normally left on because it produces the same error as Redis.
     bypasses_serde_depth_limit: bool,
 }
 
@@ -85,7 +86,7 @@ impl Builder {
         Ok(())
     }
 
-    /// Begins a container, and returns the position of its first child.
+    /// Begins a container, and returns the index that its first child will have in `values`.
     #[inline]
     fn open<E: de::Error>(&mut self) -> Result<usize, E> {
         self.levels_left =
@@ -101,7 +102,7 @@ impl Builder {
     }
 }
 
-/// Rounds the last element of an array, if it is a number. Returns whether it was.
+/// Rounds the most recently parsed array element to the given precision. Returns false if the element is not a number.
 fn round<E: de::Error>(last: Option<&mut Value>, floats: FloatType) -> Result<bool, E> {
     let Some((number, last)) = last.and_then(|last| Some((last.as_f64()?, last))) else { return Ok(false) };
     let rounded = floats.round(number);

@@ -15,7 +15,7 @@ const MAX_PIECE_BYTES: usize = 256 << 10;
 
 /// An output buffer with a size limit.
 pub trait Output {
-    /// Returns the buffer, to which the caller will append at least `bytes` bytes, or `None` if it is full.
+    /// Returns the buffer to append to, or `None` if the output is full. The caller will append at least `bytes` bytes.
     fn room_for(&mut self, bytes: usize) -> Option<&mut Vec<u8>>;
 }
 
@@ -136,14 +136,14 @@ impl Format<'_> {
 }
 
 impl Value {
-    /// Appends compact text.
+    /// Appends this value to `out` as JSON text without whitespace.
     pub fn write(&self, out: &mut Vec<u8>) {
         self.view().write(out);
     }
 }
 
 impl View<'_> {
-    /// Appends compact text.
+    /// Appends this value to `out` as JSON text without whitespace.
     #[inline(always)]
     pub fn write(self, out: &mut Vec<u8>) {
         match self {
@@ -181,7 +181,7 @@ fn write_object(object: Object<'_>, out: &mut Vec<u8>) {
     close(b'}', out);
 }
 
-/// Writes a closing bracket in place of the last comma.
+/// Writes a closing bracket, replacing the trailing comma if there is one.
 #[inline]
 fn close(bracket: u8, out: &mut Vec<u8>) {
     match out.last_mut() {
@@ -219,7 +219,7 @@ fn write_number(number: Number, out: &mut Vec<u8>) {
 fn write_float(value: f64, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(zmij::Buffer::new().format_finite(value).as_bytes());
-    // Only magnitudes of 1e16 or more have a plus sign in the exponent.
+    // Remove the plus sign from the exponent to match Redis. Only magnitudes of 1e16 or more are formatted with one.
     if value.abs() >= 1e16
         && let Some(plus) = out[start..].iter().position(|&byte| byte == b'+')
     {

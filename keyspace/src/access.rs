@@ -7,7 +7,7 @@
 //! ```
 //!
 //! When `maxmemory-policy` changes, a key keeps its format until its next access. Both formats must therefore yield an
-//! idle time and a counter: LFU treats a key in LRU format as used once.
+//! idle time and an LFU counter. A key in LRU format is treated as having been used once.
 //!
 //! The LFU counter is logarithmic: the higher it is, the less likely an access increments it. It decreases by
 //! one per `lfu-decay-time` minutes without an access.
@@ -16,18 +16,18 @@ const LRU_MAX: u32 = (1 << 24) - 1;
 /// The bit that marks the LFU format.
 const IS_LFU: u32 = 1 << 24;
 const MINUTES_MAX: u32 = (1 << 16) - 1;
-/// An access time can be later than `now_ms`, if another thread used the key or a snapshot is running. A time up to
-/// this many minutes ahead is treated as now, not as a clock wraparound.
+/// How far in the future an access time may be and still count as now, rather than as a clock wraparound. An access
+/// time can be later than `now_ms` if another thread used the key or a snapshot is running.
 const AHEAD_MINUTES: u32 = 4 * 60;
 const IDLE_MAX_S: u32 = LRU_MAX - 60 * AHEAD_MINUTES;
-/// The counter of a new key. It is greater than 0, so that the key is not evicted before it can be read.
+/// The initial LFU counter. It is above 0 so that a new key is not evicted before it has a chance to be read.
 const LFU_INITIAL: u8 = 5;
 
 /// `lfu-log-factor` and `lfu-decay-time`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LfuConfig {
     pub log_factor: u32,
-    /// In minutes. 0 disables decay.
+    /// The idle minutes per counter decrement, or 0 to disable decay.
     pub decay_time_min: u32,
 }
 
@@ -37,7 +37,7 @@ impl Default for LfuConfig {
     }
 }
 
-/// Returns the access bits of a key that is used now, if the policy is not LFU.
+/// Returns LRU-format access bits for a key accessed at `now_ms`. All policies except LFU use this format.
 #[inline]
 pub fn lru(now_ms: i64) -> u32 {
     (now_ms / 1_000) as u32 & LRU_MAX
@@ -89,7 +89,7 @@ pub fn lfu_counter(access: u32, now_ms: i64, config: LfuConfig) -> u8 {
     (counter as u32).saturating_sub(fallen) as u8
 }
 
-/// Returns a number that is higher for keys that LFU evicts earlier.
+/// Returns a key's LFU eviction score. Keys with higher scores are evicted first.
 ///
 /// Ties are broken by idle time, so that formerly popular keys make room for new ones. Idle time is ignored once a
 /// counter has decayed to the initial value: such a key has been used more often than a new key, so it should not be

@@ -1,7 +1,7 @@
-//! The sizes of the blocks that the allocator returns.
+//! Models how the allocator rounds and lays out heap allocations (*blocks*).
 
-/// Returns how much memory an allocator needs for a block of `bytes`. Small sizes are multiples of 8, and
-/// there are four sizes between two powers of two (mimalloc, and jemalloc with multiples of 16).
+/// Rounds `bytes` up to the allocator's size class. As in mimalloc, small classes are multiples of 8, and larger ones
+/// come four to each doubling. jemalloc is similar, but uses multiples of 16.
 #[inline]
 pub const fn allocated(bytes: usize) -> usize {
     const EVEN: usize = 64;
@@ -16,11 +16,12 @@ pub const fn allocated(bytes: usize) -> usize {
 pub const LARGE_BYTES: usize = 128 << 10;
 /// Offset of a large block from the start of its allocation.
 ///
-/// Sending a page-aligned string as a reply can take twice as long: on AMD processors, the kernel copies slowly if the
-/// source is page-aligned and the destination starts a few bytes past a page boundary.
+/// The offset keeps large blocks from being page-aligned, because a page-aligned string can take twice as long to send
+/// as a reply. On AMD processors, the kernel copies slowly if the source is page-aligned and the destination starts a
+/// few bytes past a page boundary.
 pub const LARGE_OFFSET: usize = 256;
 
-/// Returns the size up to which a block of `bytes` can grow without more memory.
+/// Returns the usable capacity of a block of `bytes`: the size that it can reach without needing a larger allocation.
 #[inline]
 pub const fn usable(bytes: usize) -> usize {
     let block_bytes = allocated(bytes);
@@ -29,8 +30,8 @@ pub const fn usable(bytes: usize) -> usize {
 
 /// Blocks of at least this size are [mapped](is_mapped).
 pub const MAPPED_BYTES: usize = 64 << 20;
-/// Growing blocks of at least this size are also mapped. Linux allows 65,530 mappings by default, enough for at least
-/// 255 GB.
+/// The lower mapping threshold for blocks that are expected to grow. At this size, Linux's default limit of 65,530
+/// mappings still allows 255 GB.
 const MAPPED_GROWING_BYTES: usize = 4 << 20;
 
 /// Returns the size to request for a block that is likely to grow. Large growing blocks should get their own memory
@@ -42,14 +43,16 @@ pub const fn growing(bytes: usize) -> usize {
     if bytes < MAPPED_GROWING_BYTES { bytes } else { (bytes + UNUSED).next_multiple_of(4096) - UNUSED }
 }
 
-/// Whether a block comes directly from the operating system. It then grows without a copy, but always needs new pages.
+/// Returns whether a block of this size gets its own memory mapping from the operating system. A mapped block grows
+/// without copying, but always needs fresh pages.
 #[inline]
 pub const fn is_mapped(bytes: usize) -> bool {
     bytes >= MAPPED_BYTES || bytes >= MAPPED_GROWING_BYTES && bytes == growing(bytes)
 }
 
-/// Returns what a block adds to the used memory: its [`allocated`] size, unless it is large. The unused end of a large
-/// block is never touched, so it takes no physical memory.
+/// Returns the number of bytes that a block counts toward used memory. A small block counts its [`allocated`] size. A
+/// large block counts only the requested size, because its unused tail is never touched and so takes no physical
+/// memory.
 #[inline]
 pub const fn counted(bytes: usize) -> usize {
     if bytes < LARGE_BYTES { allocated(bytes) } else { bytes }

@@ -6,7 +6,10 @@
 //! ```
 //!
 //! **Invariant:** a slot's data is protected only by the slot's lock. Multiple slots are locked in ascending order of
-//! database, then slot. All slots in a [partition](Partitions) share one lock and one table.
+//! database, then slot. All slots in a [partition](Partitions) share one lock and one hash table.
+//!
+//! *Exclusive access* means that no other thread is executing commands. An *extended stream* is a stream with state
+//! that Redis 7 and Valkey do not support, such as IDMP state.
 
 mod cells;
 pub mod slot;
@@ -70,8 +73,8 @@ impl Keyspace {
         self.first_key(Db::timed_key_counts, |slot| slot.first_timed().map(|entry| entry.key().into()))
     }
 
-    /// Returns the key of an [extended stream](crate::types::stream::StreamValue::is_extended), if there is one. It can
-    /// also be a key that had such a stream a moment ago.
+    /// Returns the key of an [extended stream](crate::types::stream::StreamValue::is_extended), if there is one. The
+    /// index is cleaned up lazily, so the key may no longer hold such a stream.
     ///
     /// Requires: the caller holds no slot lock.
     pub fn first_extended_stream(&self) -> Option<Box<[u8]>> {
@@ -94,13 +97,14 @@ impl Keyspace {
         self.dbs().iter().find_map(|db| key_counts(db)?.slots().find_map(|slot| find(&mut db.lock(slot))))
     }
 
-    /// Returns a keyspace with a partition for each slot.
+    /// Creates an empty keyspace with one partition per slot.
     pub fn new(databases: usize) -> Keyspace {
         Keyspace::with_partitions(databases, Partitions::PER_SLOT)
     }
 
-    /// Creates an empty keyspace. Only database 0 allocates its partitions up front. This saves an indirection per
-    /// command, and keeps the first keys from filling a tight `maxmemory` with overhead that eviction cannot free.
+    /// Creates an empty keyspace. Database 0 allocates its partitions up front, which saves an indirection per command
+    /// and keeps the first keys from filling a tight `maxmemory` with overhead that eviction cannot free. Other
+    /// databases allocate partitions on first use.
     pub fn with_partitions(databases: usize, partitions: Partitions) -> Keyspace {
         let (snapshots, hidden) = (Arc::new(Snapshots::default()), Arc::new(HiddenSlots::default()));
         let db = |index| Db {
@@ -133,8 +137,8 @@ impl Keyspace {
         self.partitions
     }
 
-    /// Sets the slots whose keys belong to another node. SCAN, RANDOMKEY, expiry and eviction leave them out, but snapshots
-    /// and FLUSHDB do not.
+    /// Sets the *hidden* slots, whose keys are stored here but belong to another node. SCAN, RANDOMKEY, expiry and
+    /// eviction skip hidden slots, whereas snapshots and FLUSHDB include them.
     pub fn hide(&self, slots: impl Iterator<Item = Slot>) {
         debug_assert_eq!(self.partitions, Partitions::PER_SLOT);
         self.hidden.set(slots);
@@ -144,7 +148,7 @@ impl Keyspace {
         self.hidden.is_any() && self.dbs.iter().any(|db| db.visible_len() < db.len())
     }
 
-    /// Returns `None` if there is no such database.
+    /// Returns the database at `index`, or `None` if the index is out of range.
     #[inline]
     pub fn db(&self, index: usize) -> Option<&Db> {
         self.dbs.get(index)
@@ -163,8 +167,9 @@ impl Keyspace {
         self.len() == 0
     }
 
-    /// Restores the usual representation of a long string that commands changed while a snapshot referred to it (see
-    /// [`PatchedString`](crate::types::string::PatchedString)). Calls `pace` between locks.
+    /// Converts a [`PatchedString`](crate::types::string::PatchedString), a long string that was modified while shared
+    /// with a snapshot, back into an ordinary string. Works in steps, and calls `pace` between them with the slot
+    /// unlocked.
     pub fn settle_string(&self, db: usize, slot: Slot, key: &[u8], mut pace: impl FnMut()) {
         let Some(db) = self.db(db) else { return };
         while db.lock_write(slot).get_mut(key).is_some_and(|mut entry| entry.settle_string()) {
@@ -172,8 +177,8 @@ impl Keyspace {
         }
     }
 
-    /// Returns the bytes that commands have copied from a string shared with a snapshot, or `None` if locking the slot
-    /// times out.
+    /// Returns the number of bytes that commands have copied in order to modify a string shared with a snapshot, or
+    /// `None` if locking the slot times out.
     pub fn copied_string_bytes(&self, db: usize, slot: Slot, key: &[u8]) -> Option<usize> {
         let guard = self.db(db)?.try_lock_for(slot, Duration::from_micros(200))?;
         Some(match guard.get(key).and_then(Entry::object_arc).map(Deref::deref) {
@@ -185,7 +190,7 @@ impl Keyspace {
     /// Swaps the keys of two databases, for SWAPDB. The *side tables* (watching, tracking and blocked clients) are not
     /// swapped. Returns false if a database does not exist.
     ///
-    /// Requires: exclusive access. Otherwise, clients could see an intermediate state.
+    /// Requires: exclusive access, so that clients cannot see a partial swap.
     pub fn swap(&self, a: usize, b: usize) -> bool {
         let (low, high) = (a.min(b), a.max(b));
         let (Some(first), Some(second)) = (self.db(low), self.db(high)) else { return false };
@@ -199,7 +204,8 @@ impl Keyspace {
         true
     }
 
-    /// Swaps all keys with those of another keyspace. Side tables are not swapped.
+    /// Swaps all keys with those of another keyspace. Watching, tracking and blocked clients stay with their original
+    /// keyspace.
     ///
     /// Requires: exclusive access.
     pub fn swap_all(&self, other: &Keyspace) {
@@ -251,7 +257,7 @@ impl Db {
         self.visible_expires().map_or(0, VisibleKeyCounts::total)
     }
 
-    /// Returns the number of keys in the partition of a slot. Does not lock it.
+    /// Returns the number of keys in the partition that contains `slot`, without taking its lock.
     #[inline]
     pub fn key_count(&self, slot: Slot) -> usize {
         self.key_counts().map_or(0, |key_counts| key_counts.count(slot))
@@ -265,13 +271,13 @@ impl Db {
         })
     }
 
-    /// Returns the counts of keys; `None` if the database never had any.
+    /// Returns the per-partition key counts, or `None` if the database has never held a key.
     #[inline]
     pub fn key_counts(&self) -> Option<&KeyCounts> {
         self.db_counts.get().map(|db_counts| &db_counts.keys)
     }
 
-    /// Returns the counts of keys with an expiry; `None` if the database never had any keys.
+    /// Like `key_counts`, but counts only keys with an expiry.
     pub fn expiring_key_counts(&self) -> Option<&KeyCounts> {
         self.db_counts.get().map(|db_counts| &db_counts.expires)
     }
@@ -302,17 +308,17 @@ impl Db {
         self.visible_keys().map_or(0, VisibleKeyCounts::total)
     }
 
-    /// Returns the number of hashes with expiring fields.
+    /// Returns the number of hashes and sets with expiring fields.
     pub fn timed(&self) -> usize {
         self.timed_key_counts().map_or(0, KeyCounts::total)
     }
 
-    /// Returns the counts of hashes with expiring fields; `None` if the database never had any keys.
+    /// Like `key_counts`, but counts only hashes and sets with expiring fields.
     pub fn timed_key_counts(&self) -> Option<&KeyCounts> {
         self.db_counts.get().map(|db_counts| &db_counts.timed)
     }
 
-    /// Returns the slots with expired fields, each with its earliest expiry. Does not lock them.
+    /// Returns the visible slots that contain expired fields, each with its earliest expiry time. Takes no slot locks.
     pub(crate) fn slots_with_overdue_fields(&self, now_ms: i64) -> impl Iterator<Item = (i64, Slot)> {
         let db_counts = self.db_counts.get().filter(|db_counts| db_counts.timed.total() > 0);
         let overdue =
@@ -320,17 +326,17 @@ impl Db {
         overdue.filter(|(_, slot)| !self.hidden.contains(*slot))
     }
 
-    /// Whether there may be an [extended stream](crate::types::stream::StreamValue::is_extended).
+    /// Returns whether the database may contain an [extended stream](crate::types::stream::StreamValue::is_extended).
     pub fn has_extended_streams(&self) -> bool {
         self.extended_stream_counts().is_some_and(|key_counts| key_counts.total() > 0)
     }
 
-    /// Returns the slots with extended streams; `None` if the database never had any keys.
+    /// Like `key_counts`, but the count is 1 for a partition with extended streams, and 0 otherwise.
     pub fn extended_stream_counts(&self) -> Option<&KeyCounts> {
         self.db_counts.get().map(|db_counts| &db_counts.streams)
     }
 
-    /// Locks a slot for reading. Before a change, the caller must call [`SlotGuard::ensure_saved`].
+    /// Locks a slot for reading. To modify the slot through this guard, call [`SlotGuard::ensure_saved`] first.
     #[inline]
     pub fn lock(&self, slot: Slot) -> SlotGuard<'_> {
         lock_order::before_waiting(Level::Slot);
@@ -374,7 +380,7 @@ impl Db {
 
     /// Prefetches the memory needed to look up keys, given their slots and hashes.
     pub fn prefetch_keys(&self, keys: &[(Slot, u64)]) {
-        /// Enough for a key with a value of about 100 bytes.
+        /// The number of cache lines to prefetch per entry: enough for a key with a value of about 100 bytes.
         const ENTRY_LINES: usize = 3;
         self.prefetch_slots(keys);
         self.prefetch_in_slots(keys, 1, |data, &hash| data.bucket_address(hash));
@@ -388,8 +394,8 @@ impl Db {
 
     /// Prefetches the address that `find` returns for each item, unless its slot is locked.
     ///
-    /// Acquiring a lock stalls until the processor has translated all earlier addresses, so each chunk's prefetches are
-    /// issued after its last lock.
+    /// Acquiring a lock stalls the processor until it has translated the addresses of earlier prefetches. To avoid that
+    /// stall, this collects the addresses for a chunk of items first, and then prefetches them together.
     #[inline]
     pub(crate) fn prefetch_in_slots<T>(
         &self,
@@ -430,7 +436,7 @@ impl Db {
         }
     }
 
-    /// Locks a slot for writing. A running snapshot saves it first.
+    /// Locks a slot for writing, and lets any running snapshot preserve the slot's contents before they change.
     #[inline]
     pub fn lock_write(&self, slot: Slot) -> SlotGuard<'_> {
         let mut guard = self.lock(slot);
@@ -444,10 +450,10 @@ impl Db {
         Some(self.guard(slot, self.cell(slot).try_lock_for(timeout)?))
     }
 
-    /// Like [`Db::lock`], but polls `gives_up` while waiting, and returns `None` if it returns true.
+    /// Like [`Db::lock`], but polls `gives_up` while waiting, and returns `None` once that callback returns true.
     pub fn lock_unless(&self, slot: Slot, gives_up: impl Fn() -> bool) -> Option<SlotGuard<'_>> {
-        // Each attempt spins before it sleeps. On a busy machine, short timeouts would expire before the thread ever
-        // slept.
+        // Keep the timeouts fairly long. Each attempt spins before it sleeps, so on a busy machine a short timeout
+        // would expire before the thread ever slept.
         const INTERVALS_MS: RangeInclusive<u64> = 10..=100;
         let mut interval_ms = *INTERVALS_MS.start();
         loop {
@@ -462,7 +468,7 @@ impl Db {
     /// Removes all keys, for FLUSHDB, and returns their tables for the caller to free. Tables that a running snapshot
     /// still needs are handed to the snapshot instead. Watching, tracking and blocked clients stay registered.
     ///
-    /// Requires: exclusive access. Otherwise, clients could see an intermediate state.
+    /// Requires: exclusive access, so that clients cannot see a partial flush.
     pub fn take_all(&self) -> Vec<Table<Entry>> {
         used_slots([self]).filter_map(|slot| self.lock_write(slot).flush()).collect()
     }
@@ -480,7 +486,8 @@ impl Db {
     /// Visits whole buckets in the partitions of `slots` until it has seen `count` keys, for SCAN. Returns the next cursor, or 0
     /// at the end. Provides the same guarantees as [`Table::scan`].
     ///
-    /// The low bits of a cursor are the index of the partition. The others are the [`reversed`] position in its table.
+    /// The low bits of a cursor hold the partition index. The remaining bits hold the [`reversed`] scan position in
+    /// that partition's table.
     pub fn scan(
         &self,
         cursor: u64,
@@ -495,7 +502,7 @@ impl Db {
         let mut left = self.visible_slots(first.max(*slots.start())..=*slots.end());
         let Some(mut slot) = left.next() else { return 0 };
         let mut position = if slot == first { reversed(cursor >> bits, POSITION_BITS) } else { 0 };
-        // The number of buckets is limited too, because they can be empty.
+        // Also limit the number of buckets visited, so that a long run of empty buckets cannot make one call slow.
         let (mut seen, mut buckets_left) = (0, count.saturating_mul(10));
         while seen < count && buckets_left > 0 {
             let guard = self.lock(slot);
@@ -523,7 +530,7 @@ impl Db {
     pub fn random<R>(&self, rng: &mut fastrand::Rng, visit: impl FnOnce(Slot, &Entry) -> R) -> Option<R> {
         const TRIES: usize = 16;
         let key_counts = self.visible_keys()?;
-        // Another thread may empty the slot meanwhile, so there are several attempts.
+        // Retry a few times, because another thread may empty the chosen slot before it is locked.
         for _ in 0..TRIES {
             let slot = key_counts.pick(rng)?;
             let guard = self.lock(slot);
@@ -540,7 +547,7 @@ pub struct SlotGuard<'a> {
     data: MutexGuard<'a, SlotData>,
     db: &'a Db,
     slot: Slot,
-    /// The counts when the slot was locked.
+    /// The key count last published for the partition. This and the next two fields are used to detect changes.
     keys: u32,
     expires: u32,
     has_indexed_keys: bool,
@@ -573,7 +580,7 @@ impl SlotGuard<'_> {
 }
 
 impl SlotGuard<'_> {
-    /// Updates the counts while the slot is still locked.
+    /// Publishes the partition's current key counts to the database, without releasing the lock.
     #[inline]
     pub fn publish_counts(&mut self) {
         let now = (self.data.len() as u32, self.data.expires() as u32);
@@ -603,7 +610,8 @@ impl SlotGuard<'_> {
         (self.keys, self.expires) = (keys, expires);
     }
 
-    /// Publishes the slot's counts of hashes with expiring fields and of extended streams, for the expire cycles.
+    /// Publishes the data that the expire cycles need: the slot's number of keys with expiring fields, its earliest
+    /// field expiry, and whether it has extended streams.
     #[inline(never)]
     fn publish_indexes(&mut self) {
         let db_counts = self.db.db_counts();

@@ -1,4 +1,5 @@
-//! Defragmentation: a pass over all keys, which moves their memory out of sparse pages in short steps.
+//! Active defragmentation: an incremental pass over all keys that moves their allocations (*blocks*) out of sparsely
+//! used memory pages.
 //!
 //! The caller decides which pages are sparse. Moving memory does not change keys, values or their order, so it triggers
 //! no snapshot copy, log entry or notification. A pass keeps only cursors between steps, so any command may run in
@@ -13,7 +14,8 @@ use crate::entry::Entry;
 use crate::table::Item;
 use protocol::slot::Slot;
 
-/// A slot is skipped after this many steps have found it locked, because a script may hold it for a long time.
+/// The number of failed lock attempts after which a slot is skipped, because a script may hold the lock for a long
+/// time.
 const MAX_ATTEMPTS: u32 = 20;
 
 /// The progress of one defragmentation pass over all keys.
@@ -29,7 +31,7 @@ pub struct DefragPass {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PassStatus {
     Continues,
-    /// Another thread has locked the next slot. The caller should wait a moment.
+    /// Another thread holds the lock on the next slot. The caller should retry after a short delay.
     Blocked,
     Complete,
 }
@@ -38,9 +40,9 @@ pub enum PassStatus {
 struct SlotCursor {
     /// Where to resume in the slot's auxiliary indexes, which are moved before its keys.
     extras_from: ResumePoint,
-    /// The number of buckets that are left. `None` before the first step.
+    /// The number of hash table buckets still to visit, or `None` if the table scan has not started.
     buckets_left: Option<usize>,
-    /// Values from already visited buckets that did not fit in a step's budget.
+    /// Values in already visited buckets that were not completely moved because a step ran out of budget.
     unfinished: Vec<PartlyMovedValue>,
 }
 
@@ -50,7 +52,8 @@ struct PartlyMovedValue {
 }
 
 impl DefragPass {
-    /// Visits about `budget` blocks, and adds them to `tally`. Locks one slot at a time, and never waits for one.
+    /// Visits about `budget` blocks, and adds the hit and miss counts to `tally`. Locks one slot at a time, and never
+    /// waits for a lock.
     pub fn step(
         &mut self,
         keyspace: &Keyspace,
@@ -97,7 +100,7 @@ impl DefragPass {
 }
 
 impl SlotCursor {
-    /// Continues until the budget is used up. Returns whether the slot is complete.
+    /// Defragments the slot until it is finished or the budget runs out. Returns whether the slot is finished.
     fn advance(&mut self, data: &mut SlotData, defragmenter: &mut Defragmenter) -> bool {
         if self.buckets_left.is_none()
             && let Some(stopped_at) = data.defragment_extras(self.extras_from, defragmenter)

@@ -3,9 +3,10 @@
 //! Moving a block needs no unsafe code: a copy is allocated, and the original is dropped. The allocator packs the
 //! copies together. Shared blocks are not moved, because copying one would not free the original.
 //!
-//! Large values are moved incrementally. A value calls [`Defragmenter::part`] for each of its long sequences, always in the
-//! same order. The defragmenter skips the parts that earlier steps completed, and records where its budget ran out. If
-//! commands change the value between steps, some blocks are visited twice or not at all, which is harmless.
+//! Large values are moved incrementally. Each value type divides its data into *parts*, such as a list of nodes or an
+//! array of buckets, and calls [`Defragmenter::part`] for each, always in the same order. The defragmenter skips the
+//! parts that earlier steps completed, and records where its budget ran out. If commands change the value between
+//! steps, some blocks are visited twice or not at all, which is harmless.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -14,9 +15,10 @@ use triomphe::Arc;
 
 /// The largest block worth moving. Larger blocks have dedicated pages.
 const MAX_MOVED_BYTES: usize = 512 << 10;
-/// Copying this many bytes takes about as long as visiting a block.
+/// The number of copied bytes that cost one unit of budget. Copying this much takes about as long as visiting a block.
 const BYTES_PER_VISIT: usize = 256;
-/// The largest B-tree that is defragmented. Its nodes can only be moved by rebuilding the whole tree in one step.
+/// The maximum number of entries in a B-tree that is defragmented. The size is capped because a tree's nodes can be
+/// moved only by rebuilding the whole tree in one step.
 pub(crate) const MAX_TREE_LEN: usize = 2048;
 
 /// A type-erased value inside a memory block. Only its address is used.
@@ -27,7 +29,8 @@ impl<T> BlockContent for T {}
 /// Decides whether the block that contains a value is in a sparse page, and should move.
 pub type IsSparse = fn(&dyn BlockContent) -> bool;
 
-/// The numbers of visited blocks and keys. A hit is a block that was moved, or a key with such a block.
+/// Defragmentation statistics. A visited block is a hit if it was moved, and a miss otherwise. A key is a hit if any of
+/// its blocks was moved.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct DefragCounts {
     pub hits: u64,
@@ -45,11 +48,11 @@ impl AddAssign for DefragCounts {
     }
 }
 
-/// Where the next step continues in a value.
+/// The position within a value at which the next step resumes.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct ResumePoint {
     part: usize,
-    /// An index or a key, depending on the part.
+    /// The position within the part: an index or a key, depending on the data structure.
     at: u128,
 }
 
@@ -96,7 +99,7 @@ impl Defragmenter {
             return;
         }
         let mut at = if part == self.from.part { self.from.at } else { 0 };
-        // Each step visits at least one element, so that any budget makes progress.
+        // Check the budget only after visiting an element, so that every step makes progress.
         while let Some(next) = visit(self, at) {
             self.spend(1);
             if self.is_exhausted() {
@@ -121,7 +124,8 @@ impl Defragmenter {
         self.indices(1, |defragmenter, _| visit(defragmenter));
     }
 
-    /// Returns whether the block that contains `value` must move, and counts it.
+    /// Returns whether the block that contains `value` should be moved. Also records a hit or miss, and charges the
+    /// budget.
     #[inline]
     pub fn must_move(&mut self, value: &dyn BlockContent, block_bytes: usize) -> bool {
         let must_move = block_bytes <= MAX_MOVED_BYTES && (self.is_sparse)(value);
@@ -135,7 +139,7 @@ impl Defragmenter {
         self.tally.misses += u64::from(!is_moved);
     }
 
-    /// Moves the buffer of a vector, and keeps its capacity.
+    /// Reallocates a vector's buffer if it is in a sparse page, preserving the capacity.
     pub fn vec<T>(&mut self, items: &mut Vec<T>) {
         let bytes = items.capacity() * size_of::<T>();
         let must_move = match items.first() {
@@ -163,7 +167,7 @@ impl Defragmenter {
         }
     }
 
-    /// Moves a box, and returns its content.
+    /// Reallocates a box if it is in a sparse page, and returns a reference to its contents.
     pub fn boxed<'a, T: Default>(&mut self, boxed: &'a mut Box<T>) -> &'a mut T {
         if self.must_move(&**boxed, size_of::<T>()) {
             let moved = Box::new(mem::take(&mut **boxed));
@@ -172,7 +176,8 @@ impl Defragmenter {
         boxed
     }
 
-    /// Moves a block with a reference count, and returns its content. Returns `None` if it has other owners.
+    /// Reallocates an `Arc` if it is in a sparse page, and returns a reference to its contents. Does nothing and
+    /// returns `None` if the `Arc` has other owners.
     pub fn shared<'a, T: Default>(&mut self, shared: &'a mut Arc<T>) -> Option<&'a mut T> {
         let content = Arc::get_mut(shared)?;
         if self.must_move(content, size_of::<T>()) {
@@ -205,7 +210,7 @@ impl Defragmenter {
         }
     }
 
-    /// Moves the nodes of a small map.
+    /// Rebuilds a small map if any of its nodes is in a sparse page.
     pub fn map<K: Clone, V: Clone>(&mut self, map: &mut BTreeMap<K, V>) {
         self.tree(map, map.len(), |map, is_sparse| map.keys().any(|key| is_sparse(key)));
     }

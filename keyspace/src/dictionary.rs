@@ -22,11 +22,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 
-/// The lengths of the strings that are compressed. A shorter one saves too little. A longer one would take too long to decode
-/// for a command that reads a small part.
+/// The range of string lengths that are eligible for compression. Compressing a shorter string saves too little memory.
+/// A longer string would take too long to decompress for a command that reads only a small part of it.
 pub const LENGTHS: RangeInclusive<usize> = 100..=64 * 1024;
 pub(crate) const HEADER_BYTES: usize = 3;
-/// LZ4 looks back 64 KB at most, so the first 16 KB of a string can use the whole dictionary.
+/// The maximum dictionary size. LZ4's window is 64 KB, so the first 16 KB of a string can refer to the whole
+/// dictionary.
 pub(crate) const DICTIONARY_BYTES: usize = 48 * 1024;
 /// The index of the empty dictionary, which always exists.
 const EMPTY: u8 = 0;
@@ -73,7 +74,8 @@ impl DictionarySlot {
 pub struct DictionaryContent(pub(crate) Arc<Vec<u8>>);
 
 impl DictionaryContent {
-    /// The first encoded byte. Because it is zero, `redis-check-rdb` prints none of the content.
+    /// The format marker that starts the encoded form. It is a NUL byte, so `redis-check-rdb` does not print the
+    /// content that follows.
     const FORMAT: u8 = 0;
     pub const MAX_ENCODED_BYTES: usize = 1 + DICTIONARY_BYTES;
 
@@ -177,7 +179,8 @@ impl Compressed<'_> {
         plain
     }
 
-    /// Must be called for each copy that is stored. `saved_bytes` is the additional memory that a plain copy would need.
+    /// Adds a reference to the string's dictionary, and updates the statistics. Must be called for each stored copy of
+    /// the string. `saved_bytes` is the additional memory that an uncompressed copy would need.
     pub(crate) fn retain(self, saved_bytes: usize) {
         let counts = &self.place().counts;
         counts.saved_bytes.fetch_add(saved_bytes as u64, Relaxed);
@@ -186,7 +189,7 @@ impl Compressed<'_> {
         counts.stored_bytes.fetch_add(self.0.len() as u64, Relaxed);
     }
 
-    /// Must be called before a stored copy is freed or overwritten, with the same `saved_bytes`.
+    /// Undoes `retain`. Must be called, with the same `saved_bytes`, before a stored copy is freed or overwritten.
     #[inline(never)]
     pub(crate) fn release(self, saved_bytes: usize) {
         let place = self.place();
@@ -203,7 +206,7 @@ impl fmt::Debug for Compressed<'_> {
     }
 }
 
-/// A compressed string that is too long for its entry.
+/// An owned compressed string, allocated separately instead of being stored inline with its key.
 pub struct CompressedString(Box<[u8]>);
 
 impl CompressedString {

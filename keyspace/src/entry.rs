@@ -3,7 +3,7 @@
 //! A value is stored in one of four ways:
 //!
 //! - A string of up to [`INLINE_MAX`] bytes is stored inline, after the key, unless a separate object takes less
-//!   memory. For a [compressed](crate::compression) string, the compressed length counts.
+//!   memory. For a [compressed](crate::compression) string, the limit applies to the compressed length.
 //! - A collection that packs into [`INLINE_MAX`] bytes is also stored inline.
 //! - A string that is the decimal form of an `i64` is stored as an integer.
 //! - Everything else is a `SharedObject`.
@@ -60,9 +60,9 @@ pub enum NewValue<'a> {
     Raw(&'a [u8]),
     Int(i64),
     Object(Object),
-    /// An object that may have other references.
+    /// A reference-counted object, which may have other owners.
     Shared(SharedObject),
-    /// Only [`Compression::store`](crate::compression::Compression::store) creates one.
+    /// A compressed string. Only [`Compression::store`](crate::compression::Compression::store) creates this variant.
     Compressed(Compressed<'a>),
 }
 
@@ -149,8 +149,8 @@ fn with_object_bytes(head: usize, len: usize) -> usize {
     allocated(head + WORD_BYTES) + OBJECT_BYTES + allocated(len)
 }
 
-/// Whether a string takes less memory outside of its entry. For example, 1000 bytes fit a block of 1024, but need one of 1280
-/// together with their key.
+/// Returns whether a string takes less memory as a separate object than inline. For example, a 1000-byte string fits a
+/// 1024-byte allocation on its own, but may need a 1280-byte allocation together with its key.
 #[inline]
 fn is_smaller_as_object(len: usize, key_len: usize, expires: bool) -> bool {
     /// Up to this length, a separate object saves too little to justify two extra allocations.
@@ -163,9 +163,9 @@ fn is_smaller_as_object(len: usize, key_len: usize, expires: bool) -> bool {
 #[derive(Debug)]
 pub enum ValueRef<'a> {
     Int(i64),
-    /// Any other string.
+    /// A string that is not stored as an integer.
     String(StringRef<'a>),
-    /// Never a string.
+    /// A value of any type other than string.
     Object(Ref<'a, Object>),
 }
 
@@ -206,7 +206,7 @@ impl StringEncoding {
 }
 
 impl Entry {
-    /// `expire_at_ms` is in milliseconds since the Unix epoch.
+    /// Creates an entry. `expire_at_ms` is in milliseconds since the Unix epoch.
     pub fn new(key: &[u8], value: NewValue<'_>, expire_at_ms: Option<i64>) -> Entry {
         value.store(key.len(), expire_at_ms.is_some(), |stored| {
             Entry(Block::new(key, stored, expire_at_ms, 0))
@@ -224,13 +224,13 @@ impl Entry {
         self.0.has_expiry()
     }
 
-    /// Whether the key has expired. As in Redis, this is only the case after the millisecond of the expiry.
+    /// Returns whether the key has expired. As in Redis, a key is still live when `now_ms` equals its expiry time.
     #[inline]
     pub fn is_expired(&self, now_ms: i64) -> bool {
         self.expire_at_ms().is_some_and(|at_ms| now_ms > at_ms)
     }
 
-    /// Returns the value. A small collection is copied.
+    /// Returns the value. An inline collection is unpacked into a temporary copy.
     #[inline]
     pub fn value(&self) -> ValueRef<'_> {
         match self.0.parts().value {
@@ -272,7 +272,7 @@ impl Entry {
         Some(self.object_arc().cloned().unwrap_or_else(copy))
     }
 
-    /// Returns the collection, if the value has this type.
+    /// Returns the collection, if the value is a `T`.
     #[inline]
     pub fn collection<T: TypedValue>(&self) -> Option<Ref<'_, T>> {
         const { assert!(!matches!(T::TYPE, Type::String), "short strings are no objects") };
@@ -359,7 +359,7 @@ impl Entry {
         }
     }
 
-    /// Returns the 25 access bits, see [`crate::access`].
+    /// Returns the 25 access bits, which hold the key's LRU or LFU data. See [`crate::access`].
     #[inline]
     pub fn access(&self) -> u32 {
         self.0.parts().access
@@ -391,8 +391,8 @@ impl Entry {
         }
     }
 
-    /// Changes a string as a `Vec`. Its encoding is `raw` afterwards. Returns `None` if the value is not a string.
-    /// Long strings are changed in place, so repeated APPENDs are efficient.
+    /// Calls `edit` to modify a string as a `Vec`, and sets its encoding to `raw`. Returns `None` if the value is not a
+    /// string. Long strings are modified in place, so repeated APPENDs are efficient.
     pub fn string_mut<R>(&mut self, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Option<R> {
         let mut text = match self.value() {
             ValueRef::Int(n) => n.to_string().into_bytes(),
@@ -410,8 +410,8 @@ impl Entry {
         Some(result)
     }
 
-    /// Changes the bytes in `range` of a string. If the string is shorter, it is first extended with zeros. Like
-    /// [`Entry::string_mut`], but copies only a part of a long string if others refer to it.
+    /// Calls `edit` to modify the bytes in `range` of a string, first padding the string with zeros if it is too short.
+    /// Unlike [`Entry::string_mut`], this copies only the affected part of a long shared string.
     pub fn edit_string<R>(&mut self, range: Range<usize>, edit: impl FnOnce(&mut [u8]) -> R) -> Option<R> {
         if let Some(object) = self.patched_mut()
             && let Object::String(StringValue::Patched(string)) = object
@@ -451,8 +451,8 @@ impl Entry {
         object.is_unsettled().then(|| SharedObject::make_mut(object))
     }
 
-    /// Merges some of a [`PatchedString`]'s changes back into the original string, if that is no longer shared.
-    /// Returns false if there is nothing left to do now.
+    /// Merges some of a [`PatchedString`]'s changes back into the original string, provided that the original is no
+    /// longer shared. Returns true if it made progress and more changes remain.
     pub fn settle_string(&mut self) -> bool {
         let Some(object) = self.object_arc_mut().and_then(SharedObject::get_mut) else { return false };
         let Object::String(StringValue::Patched(string)) = object else { return false };
@@ -464,17 +464,17 @@ impl Entry {
         string.changed_blocks() < left
     }
 
-    /// Returns the entry with another key. Large values are moved, not copied.
+    /// Returns the entry renamed to `key`. Large values are moved, not copied.
     pub fn renamed(self, key: &[u8]) -> Entry {
         self.copied(key)
     }
 
-    /// Returns a copy with another key, for COPY. A large value is shared until one of them changes.
+    /// Returns a copy of the entry under `key`, for COPY. A large value is shared until either entry modifies it.
     pub fn copied(&self, key: &[u8]) -> Entry {
         self.with(key, self.expire_at_ms())
     }
 
-    /// Returns a new block with the same value and access bits.
+    /// Returns a new entry with the given key and expiry, and this entry's value and access bits.
     pub(crate) fn with(&self, key: &[u8], expire_at_ms: Option<i64>) -> Entry {
         let parts = self.0.parts();
         let value = match parts.value {
@@ -491,8 +491,7 @@ impl Entry {
         Entry(Block::new(key, value, expire_at_ms, parts.access))
     }
 
-    /// Returns the object, so that it can be freed in the background. `None` if the value was part of the
-    /// block.
+    /// Extracts the object, so that it can be freed in the background. Returns `None` if the value is stored inline.
     pub fn into_object(mut self) -> Option<SharedObject> {
         self.0.take_object()
     }
@@ -519,7 +518,7 @@ impl Entry {
 
 /// Defragmentation.
 impl Entry {
-    /// Moves the block of the entry.
+    /// Reallocates the entry's block if the defragmenter asks for it to be moved.
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         let key = self.key();
         if key.first().is_some_and(|first| defragmenter.must_move(first, self.0.size())) {
@@ -527,7 +526,7 @@ impl Entry {
         }
     }
 
-    /// Moves the object, unless others refer to it.
+    /// Defragments the entry's object, unless the object is shared.
     pub(crate) fn defragment_object(&mut self, defragmenter: &mut Defragmenter) {
         if let Some(object) = self.object_arc_mut().and_then(|object| defragmenter.shared(object)) {
             object.defragment(defragmenter);
@@ -536,7 +535,7 @@ impl Entry {
 }
 
 impl Entry {
-    /// Prefetches the key and a short string.
+    /// Prefetches the entry's first two cache lines, which typically cover the key and a short string value.
     pub(crate) fn prefetch_with_value(&self) {
         self.address().prefetch(2);
     }
@@ -576,7 +575,7 @@ impl fmt::Debug for Entry {
     }
 }
 
-/// Returns a copy of a small collection, with memory for `extra_bytes` more.
+/// Copies an inline collection into a new object with `extra_bytes` of spare capacity.
 #[inline]
 fn unpack(packing: Packing, bytes: &[u8], extra_bytes: usize) -> Object {
     let mut copy = Vec::with_capacity(usable(bytes.len() + extra_bytes));

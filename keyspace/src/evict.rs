@@ -1,12 +1,12 @@
 //! Eviction: selects the next key to delete.
 //!
 //! As in Redis, the order is approximate: each database is sampled, and the best candidates from all samples are kept
-//! in a pool. Under load, one larger sample supplies a whole *round* of victims, because its keys can be prefetched
-//! together.
+//! in a pool. Under load, one larger sample supplies a whole batch of victims, called a *round*. This is faster because
+//! the sampled keys can be prefetched together.
 //!
 //! **Invariant:** a round never outlasts the millisecond in which it began, so every victim is chosen using a fresh
 //! sample, however rarely keys are evicted. To avoid sampling more than necessary, a round is sized by the number of
-//! evictions in the current millisecond, or in the last one that had any.
+//! evictions in the current millisecond, or in the most recent millisecond that had evictions.
 //!
 //! Eviction waits for a locked slot, as a command does, because that slot may hold the best or the only candidates.
 
@@ -73,7 +73,7 @@ impl Policy {
         }
     }
 
-    /// Whether the policy depends on the access bits.
+    /// Returns whether the policy depends on the access bits, which record when or how often each key is used.
     pub const fn uses_access_bits(self) -> bool {
         matches!(self, Policy::VolatileLru | Policy::AllkeysLru) || self.is_lfu() || self.is_lrm()
     }
@@ -118,7 +118,7 @@ impl Policy {
     }
 }
 
-/// There is no policy with this name.
+/// The error returned when parsing an unknown policy name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UnknownPolicy;
 
@@ -147,9 +147,10 @@ impl Default for EvictionConfig {
 }
 
 impl EvictionConfig {
-    /// Returns how many keys to sample per eviction. Adjacent keys often share a hash tag and thus an age, so they are
-    /// less informative than random keys, and one extra sample compensates. LFU gets no extra sample: the more keys it
-    /// compares, the more new keys it evicts before their second use.
+    /// Returns how many keys to sample per eviction. Sampling reads adjacent keys, which often share a hash tag and
+    /// have similar ages. They are less informative than independent random keys, so one extra key is sampled to
+    /// compensate. LFU gets no extra key, because a larger sample makes it more likely to evict new keys before their
+    /// second use.
     fn keys_per_victim(self) -> usize {
         if self.policy.is_random() { STEP_KEYS } else { self.samples + usize::from(!self.policy.is_lfu()) }
     }
@@ -166,7 +167,7 @@ pub struct Victim<'k> {
 pub enum NoVictim {
     /// No key is eligible under the policy.
     NoneAllowed,
-    /// The caller did not want to wait for a slot any longer.
+    /// The caller's `gives_up` callback canceled the wait for a slot lock.
     GaveUp,
 }
 
@@ -183,11 +184,11 @@ pub struct Evictor {
     victims: usize,
     /// The number of keys evicted at the previous value of `now_ms`.
     last_victims: usize,
-    /// The number of victims until the next round.
+    /// The number of evictions left in the current round.
     victims_left: usize,
     /// The number of keys to sample per database in this round.
     sample_keys: usize,
-    /// The database that must be sampled before the next victim.
+    /// A database whose sample is used up. It must be sampled again before the next eviction.
     exhausted: Option<usize>,
 }
 
@@ -220,11 +221,11 @@ impl Candidate {
 const POOL: usize = 144;
 /// Maximum number of keys to sample per database and round, unless `maxmemory-samples` requires more for one eviction.
 const ROUND_KEYS: usize = 256;
-/// A round evicts at most `1 / ROUND_FRACTION` of all keys, because better victims may have been written since it
-/// began.
+/// A round evicts at most `1 / ROUND_FRACTION` of the evictable keys, because its sample misses any better candidates
+/// written after the round began.
 const ROUND_FRACTION: usize = 128;
-/// With more databases than this, each gets a smaller sample, so that the cost per eviction does not grow with their
-/// number.
+/// The maximum number of databases that get a full-size sample. Beyond this, all samples shrink, so that the cost per
+/// eviction does not grow with the number of databases.
 const FULL_SAMPLES: usize = 8;
 
 impl Evictor {
@@ -358,7 +359,7 @@ impl Evictor {
         keep_best(&mut found);
         found.sort_unstable_by_key(Candidate::rank);
         found.append(&mut self.pool);
-        // The stable sort only merges the two sorted parts.
+        // `found` consists of two sorted runs, so use the stable sort, which only has to merge them.
         found.sort_by_key(Candidate::rank);
         let best = &found[found.len().saturating_sub(POOL)..];
         self.pool.reserve_exact(best.len());

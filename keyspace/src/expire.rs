@@ -1,12 +1,13 @@
 //! The active expire cycles: find expired keys and hash fields that no command reads.
 //!
-//! A cycle works in short steps that lock one slot each. The caller has the clock and decides how many steps to run.
+//! A cycle works in short steps that lock one slot each. The caller keeps track of time and decides how many steps to
+//! run.
 //!
 //! | cycle | finds its work |
 //! |---|---|
-//! | [`ExpireCycle`] | by visiting the keys of each database in turn, and at random places |
+//! | [`ExpireCycle`] | by scanning each database in turn, and by probing random positions |
 //! | [`FieldCycle`] | by deadline |
-//! | [`StreamCycle`] | by visiting the streams with IDMP records in turn |
+//! | [`StreamCycle`] | by visiting each stream that has IDMP (idempotency) records |
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -51,7 +52,7 @@ pub struct ExpireStepStats {
     pub db: usize,
     /// The total time to live of the visited keys that have not expired.
     pub ttl_sum_ms: u128,
-    /// This step has started a new round over all slots.
+    /// Whether the cursor wrapped around to the first slot in this step.
     pub is_new_lap: bool,
 }
 
@@ -60,7 +61,8 @@ impl ExpireCycle {
         ExpireCycle { rounds: BTreeMap::new(), last_db: 0, rng: fastrand::Rng::with_seed(seed) }
     }
 
-    /// Returns the databases with expiring keys, beginning after the one in which the cycle has stopped.
+    /// Returns the databases with expiring keys in round-robin order, starting after the most recently visited
+    /// database.
     pub fn databases<'k>(&self, keyspace: &'k Keyspace) -> impl Iterator<Item = &'k Db> + use<'k> {
         let (earlier, later) = keyspace.dbs().split_at((self.last_db + 1).min(keyspace.dbs().len()));
         later.iter().chain(earlier).filter(|db| db.expires() > 0)
@@ -129,7 +131,7 @@ impl ExpireCursor {
         step
     }
 
-    /// Locks the current slot, or the next one with expiring keys. Also returns whether a new round began.
+    /// Locks the current slot, or the next one with expiring keys. Also returns whether the cursor wrapped around.
     fn next_slot<'k>(&mut self, db: &'k Db) -> Option<(SlotGuard<'k>, bool)> {
         let key_counts = db.visible_expires()?;
         for is_new_lap in [false, true] {
@@ -148,9 +150,9 @@ impl ExpireCursor {
     }
 }
 
-/// One run of the cycle that removes hash fields.
+/// One run of the cycle that removes expired hash fields.
 pub struct FieldCycle {
-    /// The slots with expired fields, by their earliest expiry and their database.
+    /// A min-heap of the slots with expired fields, as `(earliest expiry, database, slot)`.
     due: BinaryHeap<Reverse<(i64, usize, Slot)>>,
 }
 
@@ -197,13 +199,13 @@ impl FieldCycle {
 pub struct StreamCycle {
     db: usize,
     slot: usize,
-    /// The last finished stream in the slot.
+    /// The key of the last fully processed stream in the current slot.
     key: Option<Box<[u8]>>,
 }
 
 impl StreamCycle {
-    /// Visits one stream, and removes about `records` records at most. Returns false at the end of a round over all
-    /// streams. The next step begins a new round then.
+    /// Visits one stream, and removes up to roughly `records` expired records. Returns false once all streams have been
+    /// visited, in which case the next step starts over.
     pub fn step(&mut self, keyspace: &Keyspace, now_ms: i64, records: usize) -> bool {
         let Some(mut guard) = self.next_slot(keyspace) else {
             *self = StreamCycle::default();

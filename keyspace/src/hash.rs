@@ -1,5 +1,4 @@
-//! The hash function for keys, set members and hash fields. The seeds are the same during the life of the
-//! process.
+//! The hash function for keys, set members and hash fields. Its seeds are fixed for the lifetime of the process.
 
 use std::hash::Hasher;
 use std::sync::OnceLock;
@@ -7,11 +6,11 @@ use std::sync::OnceLock;
 use foldhash::SharedSeed;
 use foldhash::fast::FoldHasher;
 
-/// For tests and offline tools, which do not set seeds.
+/// The seeds used by tests and offline tools, which do not call `set_hash_seed`.
 const DEFAULT_SEEDS: [u64; 2] = [0x6261_6c61_732d_7263; 2];
 
-/// For keys of up to 16 bytes, the first half is combined with `start`, and the second half with `shared`. If
-/// an attacker knew one of them, they could create keys with the same hash.
+/// The two hash seeds. For keys of up to 16 bytes, the first half of the key is combined with `start`, and the second
+/// half with `shared`. Both must be secret: an attacker who knew either seed could craft colliding keys.
 struct Seeds {
     start: u64,
     shared: SharedSeed,

@@ -1,4 +1,5 @@
-//! Per-partition key counts that can be read without locking the partition.
+//! Per-partition key counts that can be read without locking. A partition is a range of slots that share a hash table
+//! and a lock.
 //!
 //! The thread that holds a partition's lock updates its count. Counts are also summed over groups of 128 partitions, so
 //! DBSIZE adds at most 128 numbers and empty partitions are skipped quickly. Picking a random partition, weighted by
@@ -18,7 +19,7 @@ const GROUP: usize = 128;
 /// outdated. Methods identify a partition by its first slot.
 pub struct KeyCounts {
     partitions: Partitions,
-    /// Allocated with the first key.
+    /// Allocated when the first key is added.
     counts: OnceLock<Box<Counts>>,
 }
 
@@ -60,7 +61,7 @@ impl KeyCounts {
         counts.groups[index / GROUP].fetch_add((count as u64).wrapping_sub(before as u64), Relaxed);
     }
 
-    /// Returns the first partition with keys that begins at the slot `from` or later.
+    /// Returns the first non-empty partition that starts at or after slot `from`.
     pub fn next(&self, from: usize) -> Option<Slot> {
         let (Counts { each, groups }, from) = (&**self.counts.get()?, self.partitions.index_from(from));
         if each.get(from)?.load(Relaxed) > 0 {
@@ -71,7 +72,7 @@ impl KeyCounts {
         self.partitions.slot_at(indexes.find(|&index| each[index].load(Relaxed) > 0)?)
     }
 
-    /// Returns the partitions with keys. The caller may add or remove keys meanwhile.
+    /// Iterates over the non-empty partitions. The caller may add or remove keys during the iteration.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         std::iter::successors(self.next(0), |slot| self.next(slot.index() + 1))
     }
@@ -85,7 +86,8 @@ impl KeyCounts {
     }
 }
 
-/// Returns the index at which the sum of `counts` exceeds `left`, and subtracts the counts before it from `left`.
+/// Returns the first index at which the running total of `counts` exceeds `left`, and reduces `left` by the sum of the
+/// counts before that index.
 fn locate<T>(counts: &[T], count_of: impl Fn(&T) -> u64, left: &mut u64) -> Option<usize> {
     /// Counts are summed in runs of this length, so that only one comparison is needed per run.
     const RUN: usize = 8;
@@ -126,7 +128,7 @@ impl HiddenSlots {
         self.is_any() && self.words[slot.index() / 64].load(Relaxed) & 1 << (slot.index() % 64) != 0
     }
 
-    /// Returns a bit for each slot of a group.
+    /// Returns a bitmask of the hidden slots in `group`.
     fn of_group(&self, group: usize) -> u128 {
         let word = |at: usize| u128::from(self.words[group * GROUP / 64 + at].load(Relaxed));
         word(0) | word(1) << 64
@@ -165,7 +167,7 @@ impl VisibleKeyCounts<'_> {
         self.locate_key(rng.usize(..total)).map(|(slot, _)| slot)
     }
 
-    /// Requires: the slot is not hidden.
+    /// Returns the number of keys in the slot's partition. Requires: the slot is not hidden.
     pub(crate) fn count(self, slot: Slot) -> usize {
         self.key_counts.count(slot)
     }
@@ -186,7 +188,7 @@ impl VisibleKeyCounts<'_> {
         Some((Slot::new(index? as u16)?, before))
     }
 
-    /// Returns the count of each slot of a group, which is 0 for a hidden one.
+    /// Returns the key count of each slot in `group`. Hidden slots count as 0.
     fn counts_of(self, group: usize) -> impl Iterator<Item = usize> {
         let each = self.key_counts.counts.get().and_then(|counts| counts.each.chunks(GROUP).nth(group));
         let mut visible = !self.hidden.of_group(group);
@@ -219,7 +221,7 @@ impl EarliestFieldExpiries {
         EarliestFieldExpiries { partitions, times_ms: OnceLock::new() }
     }
 
-    /// Requires: the slot is locked.
+    /// Records the earliest field expiry in the slot's partition. Requires: the slot is locked.
     pub(crate) fn set(&self, slot: Slot, first_ms: Option<i64>) {
         let allocate = || (0..self.partitions.count()).map(|_| AtomicI64::new(i64::MAX)).collect();
         let known = &self.times_ms.get_or_init(allocate)[self.partitions.index(slot)];

@@ -18,8 +18,8 @@
 //! assert!(matches!(entry.value(), ValueRef::Int(42)));
 //! ```
 //!
-//! **Invariant:** this crate does no IO, reads no clock and creates no random numbers. Callers pass the time
-//! in milliseconds since the Unix epoch, and a random generator.
+//! **Invariant:** this crate does no IO and has no clock or entropy source of its own. Callers pass in a random number
+//! generator and the time, in milliseconds since the Unix epoch.
 
 pub mod access;
 mod blocks;

@@ -1,8 +1,8 @@
 //! Linear hashing: a table grows by one bucket at a time, so the number of buckets need not be a power of
 //! two.
 //!
-//! The index of a bucket is the low bits of its hashes. While a table grows from `n` to `2n` buckets, buckets
-//! that were split use one bit more than the others.
+//! The low bits of a hash select its bucket. While a table grows from `n` to `2n` buckets, the buckets that have
+//! already been split use one more bit than those that have not.
 
 /// Returns the bucket for a hash in a table with `count` buckets.
 #[inline]
@@ -12,7 +12,7 @@ pub(crate) fn bucket_of(hash: usize, count: usize) -> usize {
     if index < count { index } else { index & (half - 1) }
 }
 
-/// Returns how many low bits of a hash determine this bucket.
+/// Returns how many low bits of a hash select the bucket at `index` in a table with `count` buckets.
 #[inline]
 pub(crate) fn depth_of(index: usize, count: usize) -> u32 {
     let level = count.ilog2();

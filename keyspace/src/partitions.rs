@@ -1,7 +1,8 @@
 //! Partitions: groups of slots that share a table and a lock.
 //!
-//! A partition is a range of slots. In a cluster it is one slot, because slots are counted, listed and migrated. Elsewhere,
-//! partitions only let threads work in parallel, so a few are enough.
+//! A partition is a range of slots. In cluster mode, each slot is its own partition, because keys are counted, listed
+//! and migrated by slot. In standalone mode, partitions exist only to let threads work in parallel, so fewer are
+//! needed.
 //!
 //! Locking any slot locks its whole partition. A partition is identified by its first slot, so partitions are ordered
 //! like their slots.
@@ -23,7 +24,7 @@ pub struct Partitions {
 impl Partitions {
     pub const PER_SLOT: Partitions = Partitions { slot_bits: 0 };
 
-    /// Returns the partitions of a server outside a cluster.
+    /// Returns the partitioning for a standalone server.
     pub fn standalone(databases: usize, threads: usize) -> Partitions {
         let count = (SHARED / databases).max(PER_THREAD * threads).clamp(PER_THREAD, SHARED);
         Partitions { slot_bits: SLOT_COUNT.ilog2() - count.ilog2() }

@@ -2,7 +2,7 @@
 //!
 //! A lookup has three cache misses in sequence: the slot, the bucket, and the entry. If the next few keys are
 //! known, their memory can be loaded in parallel, with [`Db::prefetch_keys`](crate::Db::prefetch_keys).
-//! Then all these keys together cost only three cache misses.
+//! The whole batch then incurs the latency of only three cache misses.
 #![allow(unsafe_code)]
 
 pub(crate) const CACHE_LINE: usize = 64;
@@ -30,7 +30,7 @@ pub(crate) fn prefetch_all<T>(items: &[T]) {
     items.iter().step_by(CACHE_LINE / size_of::<T>()).for_each(|item| prefetch(item));
 }
 
-/// Loads a cache line. Any address is valid, because nothing is read.
+/// Prefetches the cache line that contains `place`. Any address is allowed, because the pointer is never dereferenced.
 #[inline]
 pub(crate) fn prefetch<T>(place: *const T) {
     #[cfg(target_arch = "x86_64")]

@@ -1,5 +1,5 @@
-//! Side tables: for each key, the clients that watch it, cache it, or are blocked on it. Most slots have
-//! none.
+//! Side tables: for each key, the clients that watch it, cache it, or are blocked on it. Most slots have no side
+//! tables.
 
 mod readers;
 
@@ -51,7 +51,7 @@ impl ClientsByKey {
         self.by_key.find(hash(key), key).map_or(&[], |waiting| &waiting.0.1)
     }
 
-    /// Adds a client to a key. Returns false if it was already registered.
+    /// Registers `client` for `key`. Returns false if the client was already registered.
     pub fn add(&mut self, key: &[u8], client: ClientId) -> bool {
         let make = || KeyClients(Box::new((key.into(), Vec::new())));
         let (waiting, _) = self.by_key.find_or_insert_with(hash(key), key, make);
@@ -63,7 +63,7 @@ impl ClientsByKey {
         is_new
     }
 
-    /// Removes a client from a key. Returns false if it was not registered.
+    /// Unregisters `client` from `key`. Returns false if the client was not registered.
     pub fn remove(&mut self, key: &[u8], client: ClientId) -> bool {
         let hash = hash(key);
         let Some(KeyClients(waiting)) = self.by_key.find_mut(hash, key) else { return false };

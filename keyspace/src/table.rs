@@ -1,8 +1,8 @@
 //! `Table`: a hash table for pointer-sized items that resizes incrementally, without pauses.
 //!
-//! **Linear hashing.** The table grows by one bucket at a time: an insertion above the mean load splits one
-//! bucket into two, and a removal below it merges two into one. An insertion never moves more than one
-//! bucket, so large tables are as fast as small ones, and there is no second table to search during a resize.
+//! **Linear hashing.** The table resizes by one bucket at a time: an insertion splits a bucket if the load factor is
+//! too high, and a removal merges two buckets if it is too low. An insertion never rehashes more than one bucket,
+//! however large the table is, and there is no second table to search during a resize.
 //!
 //! ```text
 //!  bucket, 64 bytes       ┌────────────────┬────────┬────────┬─ … ─┬────────┬──────────┐
@@ -11,10 +11,10 @@
 //!  buckets                first: one Vec, grown by up to a quarter, up to 1024 buckets; then segments of 64
 //! ```
 //!
-//! With `n` buckets and `level = floor(log2 n)`, the index of a hash's bucket is its low `level + 1` bits. If
-//! this bucket does not exist yet, it is the low `level` bits. So a bucket contains *all* hashes with certain
-//! low bits. With reversed bits, these hashes are an interval, and [`Table::scan`] uses a position in this
-//! order as its cursor:
+//! With `n` buckets and `level = floor(log2 n)`, the low `level + 1` bits of a hash select its bucket. If that bucket
+//! does not exist yet, the low `level` bits are used instead. A bucket therefore covers *all* hashes that end in a
+//! given bit pattern. When their bits are reversed, these hashes form a contiguous interval. The cursor of
+//! [`Table::scan`] is a *position* in this bit-reversed order:
 //!
 //! ```text
 //!  hashes, bits reversed   0                                                2^48
@@ -26,8 +26,8 @@
 //! A scan visits the intervals from left to right. Splits and merges do not change the position of a hash, so
 //! an item that exists during the whole scan is visited exactly once.
 //!
-//! The last word of the cache line is the pointer to an overflow bucket. To use it for a seventh item as well
-//! would need unsafe code.
+//! The last word of a bucket points to its overflow bucket. That word could hold a seventh item when there is no
+//! overflow, but this would require unsafe code.
 
 use crate::blocks::allocated;
 use crate::linear::{bucket_of, depth_of};
@@ -38,7 +38,7 @@ use crate::defragmenter::Defragmenter;
 use crate::hash::hash;
 use crate::prefetch::{Address, prefetch, prefetch_all};
 
-/// An item of a table. It must be one word with a niche, so that a bucket fits into a cache line.
+/// An item of a table. `Option<Self>` must be pointer-sized, so that a bucket fits in a cache line.
 pub trait Item {
     fn key(&self) -> &[u8];
 
@@ -46,29 +46,29 @@ pub trait Item {
     fn prefetch(&self) {}
 }
 
-/// The number of items in a bucket.
+/// The maximum number of items in a bucket. The space for one item is called a *lane*.
 const BUCKET_CAPACITY: usize = 6;
 /// The mean number of items per bucket above which an insertion splits a bucket. A lower value leaves buckets
 /// underfilled, and a higher one needs more overflow buckets. Between 4½ and 5½, the memory per item hardly changes.
 const MAX_LOAD: usize = 5;
-/// The mean number of items per bucket below which a removal merges two. It is well below [`MAX_LOAD`], so
-/// that a table whose size changes little does not split and merge all the time.
+/// The mean number of items per bucket below which a removal merges two buckets. It is well below [`MAX_LOAD`], so that
+/// small fluctuations in size do not cause repeated splits and merges.
 const MIN_LOAD: usize = 3;
 /// The maximum number of buckets in the first segment, kept small so that reallocating the segment is fast.
 const FIRST: usize = 1024;
-/// The number of buckets in other segments. Their size is 4 KiB, which allocators align without waste.
+/// The number of buckets in each segment after the first. Such a segment takes 4 KiB, which allocators align without
+/// waste.
 const SEGMENT: usize = 64;
 /// The number of buckets whose items are prefetched together.
 const PREFETCHED: usize = 32;
 /// The number of bits of a hash that determine its position in a scan.
 pub(crate) const POSITION_BITS: u32 = 48;
-/// The position after the last one.
+/// One past the last scan position.
 pub(crate) const END: u64 = 1 << POSITION_BITS;
-/// The lowest bit of each fingerprint byte. A bucket has one *lane* per item, and a fingerprint of 0 marks a free lane.
+/// A mask with the lowest bit of each lane's fingerprint byte set.
 const LANES: u64 = 0x0000_0101_0101_0101;
 
-/// A hash table. An empty one needs no other memory. The table contains its root directly, which saves a
-/// cache miss.
+/// A hash table. An empty table does not allocate. The root is stored inline, which saves a cache miss.
 pub struct Table<T> {
     root: Root<T>,
 }
@@ -78,7 +78,7 @@ const _: () = assert!(size_of::<Bucket<Box<u8>>>() == 64);
 const _: () = assert!(FIRST.is_multiple_of(PREFETCHED) && SEGMENT.is_multiple_of(PREFETCHED));
 
 struct Root<T> {
-    /// Empty only if the table is empty.
+    /// The first segment of buckets. Empty only if the table is empty.
     first: Vec<Bucket<T>>,
     rest: Option<Box<Segments<T>>>,
     len: u32,
@@ -146,7 +146,7 @@ impl<T> Table<T> {
 
 /// Operations on all items. Reading each item would be a cache miss, so items are prefetched several buckets at a time.
 impl<T: Item> Table<T> {
-    /// Like [`Table::iter`], for callers that read the items.
+    /// Like [`Table::iter`], but prefetches the items, for callers that will dereference them.
     pub fn iter_prefetched(&self) -> impl Iterator<Item = &T> {
         let groups = self.segments().flat_map(|segment| segment.chunks(PREFETCHED));
         groups.inspect(|group| prefetch_items(group)).flatten().flat_map(Bucket::chain_items)
@@ -180,7 +180,7 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Frees a table. This is faster than dropping it.
+    /// Frees the table. This is faster than a plain drop, because it prefetches the items.
     pub fn free(self) {
         for mut segment in
             std::iter::once(self.root.first).chain(self.root.rest.into_iter().flat_map(|rest| *rest))
@@ -200,7 +200,8 @@ fn prefetch_items<T: Item>(buckets: &[Bucket<T>]) {
     buckets.iter().chain(overflows()).for_each(|bucket| bucket.items.iter().flatten().for_each(T::prefetch));
 }
 
-/// The parameter `hash` must be [`hash`]`(key)`, which the caller computes only once.
+/// In these methods, the `hash` argument must equal [`hash`]`(key)`. It is passed in so that each key is hashed only
+/// once.
 impl<T: Item> Table<T> {
     #[inline]
     pub fn find(&self, hash: u64, key: &[u8]) -> Option<&T> {
@@ -260,7 +261,7 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Returns an item. The caller must not change its key.
+    /// Returns a mutable reference to the item with this key. The caller must not change the item's key.
     #[inline]
     pub fn find_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut T> {
         let root = &mut self.root;
@@ -293,7 +294,7 @@ impl<T: Item> Table<T> {
         root.place(hash, item)
     }
 
-    /// Inserts an item. Returns the one with the same key that it replaces.
+    /// Inserts an item, replacing and returning any existing item with the same key.
     pub fn replace(&mut self, hash: u64, item: T) -> Option<T> {
         if let Some(present) = self.find_mut(hash, item.key()) {
             return Some(mem::replace(present, item));
@@ -340,7 +341,7 @@ impl<T: Item> Table<T> {
         let width = 1 << (POSITION_BITS - root.depth_of(index));
         let begin = cursor & !(width - 1);
         for item in root.bucket(index).chain_items() {
-            // After a merge, the cursor can be in the middle of a bucket.
+            // After a merge, the cursor can be in the middle of a bucket's interval. Skip the items already visited.
             if begin == cursor || position(hash(item.key())) >= cursor {
                 visit(item);
             }
@@ -348,7 +349,8 @@ impl<T: Item> Table<T> {
         (begin + width) & ((1 << POSITION_BITS) - 1)
     }
 
-    /// Like [`Table::scan`], but prefetches the wanted items, adds them to `found`, and returns [`END`] at the end.
+    /// Like [`Table::scan`], but prefetches the items that match `is_wanted` and appends them to `found`. Returns
+    /// [`END`] instead of 0 when the scan is complete.
     pub(crate) fn scan_into<'a>(
         &'a self,
         cursor: u64,
@@ -364,7 +366,7 @@ impl<T: Item> Table<T> {
         if next == 0 { END } else { next }
     }
 
-    /// Returns the items of each bucket, beginning with the one at `cursor`.
+    /// Yields an iterator over each bucket's items, starting with the bucket at `cursor` and wrapping around.
     pub fn buckets_from(&self, cursor: u64) -> impl Iterator<Item = impl Iterator<Item = &T> + Clone> {
         let root = &self.root;
         let count = root.bucket_count();
@@ -386,7 +388,7 @@ impl<T: Item> Table<T> {
         similar.filter(move |item| self::hash(item.key()) == hash)
     }
 
-    /// Returns a random item. All items have the same probability, if overflow chains are short.
+    /// Returns a random item. The choice is uniform as long as overflow chains are short.
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<&T> {
         /// Rejection sampling: each chain is treated as having this many lanes, and picking a free lane causes a retry.
         const DRAWN: usize = 2 * BUCKET_CAPACITY;
@@ -410,13 +412,13 @@ impl<T: Item> Table<T> {
     }
 }
 
-/// Returns how many buckets fit into the block that the allocator uses for `buckets`.
+/// Rounds a capacity of `buckets` up to fill the allocator's size class.
 fn capacity_for<T>(buckets: usize) -> usize {
     allocated(buckets * size_of::<Bucket<T>>()) / size_of::<Bucket<T>>()
 }
 
-/// Returns a byte of the hash. It distinguishes most keys of a bucket, so they need not be compared. It is
-/// never 0.
+/// Returns a one-byte fingerprint of the hash, which lets a lookup skip most key comparisons. It is never 0, because 0
+/// marks a free lane.
 #[inline]
 fn fingerprint(hash: u64) -> u8 {
     ((hash >> 56) as u8).max(1)
@@ -561,7 +563,7 @@ impl<T: Item> Root<T> {
         bucket.items[located.place].as_mut().expect("found before")
     }
 
-    /// Adds a bucket, which takes half of the items of another one.
+    /// Splits the next bucket, moving about half of its items to a new bucket at the end of the table.
     fn split(&mut self) {
         let count = self.bucket_count();
         let half = 1 << count.ilog2();
@@ -650,7 +652,7 @@ impl<T: Item> Bucket<T> {
             .find(|&place| self.items[place].as_ref().is_some_and(|item| item.key() == key))
     }
 
-    /// Removes an item from the chain. The last item of the chain moves to its place.
+    /// Removes an item from the chain. Fills the gap with an item from the last overflow bucket, if there is one.
     fn remove(&mut self, mark: u8, key: &[u8]) -> Option<T> {
         if self.overflow.is_none() {
             let place = self.place_of(mark, key)?;

@@ -37,14 +37,15 @@ const LONG: usize = u16::MAX as usize;
 
 /// A reference-counted byte string behind a thin pointer.
 ///
-/// **Invariant:** the pointer comes from `alloc` with the [`layout`] of the length, and the whole block is initialised.
+/// **Invariant:** the pointer was returned by `alloc` with the [`layout`] for the stored length, and the whole block is
+/// initialized.
 pub struct ThinBytes(NonNull<u8>);
 
 const _: () = assert!(size_of::<Option<ThinBytes>>() == 8);
 
-// SAFETY: the number of owners is atomic, and the bytes change only while there is one owner.
+// SAFETY: the reference count is atomic, and the bytes are mutated only while the block has a single owner.
 unsafe impl Send for ThinBytes {}
-// SAFETY: as above: shared access only reads.
+// SAFETY: the reference count is atomic, and the bytes cannot be mutated through a shared reference.
 unsafe impl Sync for ThinBytes {}
 
 impl ThinBytes {
@@ -60,7 +61,7 @@ impl ThinBytes {
         // SAFETY: the layout is never empty, because it has a header.
         let Some(block) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
         let header = Header { owners: AtomicU8::new(1), len: (len.min(LONG) as u16).to_ne_bytes() };
-        // SAFETY: the memory is new, and has room for exactly the header, a long length and the parts.
+        // SAFETY: the block was just allocated, with room for the header, the long length if needed, and all parts.
         unsafe {
             block.cast().write(header);
             if len >= LONG {
@@ -91,7 +92,7 @@ impl ThinBytes {
         if self.is_unique() { self.memory_bytes() } else { 0 }
     }
 
-    /// Moves the block, unless it has other owners.
+    /// Reallocates the block if the defragmenter asks for it to be moved and it is not shared.
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         if self.is_unique() && defragmenter.must_move(self.owners(), self.len()) {
             *self = ThinBytes::new(self);
@@ -142,7 +143,8 @@ impl SharedBytes {
         SharedBytes { block: ThinBytes::new(bytes), start: 0, behind: 0 }
     }
 
-    /// Requires: `part` lies in `block`.
+    /// Creates a slice that shares `block`, or copies `part` if its offsets overflow a `u32`. Requires: `part` is a
+    /// subslice of `block`.
     pub(crate) fn part_of(block: &ThinBytes, part: &[u8]) -> SharedBytes {
         let start = part.as_ptr().addr() - block.as_ptr().addr();
         match (u32::try_from(start), u32::try_from(block.len() - start - part.len())) {
@@ -206,7 +208,8 @@ impl Deref for ThinBytes {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        // SAFETY: the bytes are initialised, live as long as `self`, and change only through their only owner.
+        // SAFETY: the bytes are initialized and live as long as `self`. They are mutated only through a mutable borrow
+        // of the sole owner.
         unsafe { &*self.parts().1 }
     }
 }

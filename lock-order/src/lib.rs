@@ -1,16 +1,17 @@
 //! Checks the order in which a thread takes locks. A violation panics immediately, even if it would not deadlock in
 //! this run. The checks are compiled out without debug assertions.
 //!
-//! [`Level`] defines the order. Call [`before_waiting`] before blocking on a lock, and keep a [`HeldLock`] while holding
-//! it.
+//! [`Level`] defines the order. Call [`before_waiting`] before blocking on a lock, and keep a [`HeldLock`] alive until
+//! the lock is released.
 
 use std::cell::Cell;
 use std::marker::PhantomData;
 
-/// The kinds of locks, in the order in which a thread takes them.
+/// The kinds of locks, in the order in which a thread must acquire them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Level {
-    /// An IO thread's lock, exclusive access, or the lock for background work. A thread may hold at most one of these.
+    /// The outermost level: an IO thread's own lock, the lock for background work, or exclusive access to the whole
+    /// server. A thread may hold at most one of these.
     Gate,
     /// The lock on the eviction state.
     Eviction,

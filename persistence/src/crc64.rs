@@ -3,8 +3,7 @@
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// Continues a CRC: if `crc` is the CRC of some bytes, returns the CRC of these bytes followed by `bytes`. The CRC of
-/// no bytes is 0.
+/// Extends the running checksum `crc` with `bytes`. The initial value is 0.
 pub fn crc64(crc: u64, bytes: &[u8]) -> u64 {
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc64Redis, crc);
     digest.update(bytes);

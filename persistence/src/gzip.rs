@@ -1,4 +1,4 @@
-//! Decompresses gzipped exports for the tools.
+//! Decompresses gzipped dumps for the command-line tools.
 
 use flate2::bufread::GzDecoder;
 use std::io::{self, BufRead, BufReader, Read};
@@ -7,7 +7,7 @@ pub const MAGIC: &[u8] = b"\x1f\x8b";
 
 /// Reads all members of a gzip file. Like `gzip`, and unlike flate2's `MultiGzDecoder`, it accepts zero padding at the end.
 pub struct Decoder<R> {
-    /// `None` at the end of the file.
+    /// The decoder for the current gzip member, or `None` at the end of the file.
     member: Option<GzDecoder<BufReader<R>>>,
 }
 

@@ -1,8 +1,8 @@
 //! The search catalog: index definitions, aliases, synonyms and dictionaries, as saved to files and sent to other
 //! nodes.
 //!
-//! Each name has a versioned record. The greater of two records wins, so nodes can merge their catalogs in any order.
-//! Dropping a name leaves an empty record as a tombstone.
+//! Each name has a versioned record. In a merge, the higher version wins and ties are broken by contents, so nodes can
+//! merge their catalogs in any order. Dropping a name leaves an empty record as a tombstone.
 //!
 //! ```text
 //! catalog: a RESP array of records
@@ -37,12 +37,12 @@ pub fn is_of_stock(module: &str) -> bool {
 /// Maximum number of tombstones. A node that has missed more drops than this can resurrect the oldest dropped names.
 const DROPPED_MAX: usize = 1000;
 
-/// The lowest record version used within a cluster. A node that has not joined one uses lower versions, so the
-/// cluster's records win when it joins.
+/// The lowest record version used within a cluster. A node uses lower versions until it joins a cluster, so that the
+/// cluster's records win over its own.
 pub const FIRST_CLUSTER_VERSION: u64 = 1 << 32;
 
-/// The start of the reserved names. User aliases sort before it, and therefore before the other kinds encoded as
-/// aliases.
+/// The prefix of alias names reserved for internal records, such as dictionaries and synonyms. User-defined aliases
+/// sort before all reserved names.
 pub const FIRST_RESERVED_ALIAS: &[u8] = b"\xff\xff";
 
 /// A change to one record: its kind, name and new contents. Empty contents drop the name.
@@ -52,9 +52,9 @@ pub type Edit = (Kind, Vec<u8>, Vec<Vec<u8>>);
 pub enum Kind {
     Index,
     Alias,
-    /// A part of a [`WordList`] for FT.SPELLCHECK.
+    /// One part of the [`WordList`] that holds an FT.SPELLCHECK dictionary.
     Dictionary,
-    /// A part of the [`WordList`] of an index.
+    /// One part of the [`WordList`] that holds an index's synonyms.
     Synonyms,
 }
 
@@ -81,17 +81,18 @@ impl Kind {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Record {
     pub version: u64,
-    /// Empty if the name was dropped.
+    /// The record's contents, such as the arguments of FT.CREATE. Empty for a tombstone.
     pub words: Vec<Vec<u8>>,
 }
 
 type Name = (Kind, Vec<u8>);
 
-/// All records, in persistent maps. Clones share memory, so a change is cheap however many records there are.
+/// All records, stored in immutable maps with structural sharing. Cloning and then changing a catalog is cheap, however
+/// large it is.
 #[derive(Clone, Default, Debug)]
 pub struct Catalog {
     records: RedBlackTreeMapSync<Name, Arc<Record>>,
-    /// The versions and names of the empty records.
+    /// The version and name of each tombstone, oldest first.
     dropped: RedBlackTreeSetSync<(u64, Name)>,
     last_version: u64,
     checksum: u64,
@@ -120,7 +121,7 @@ impl Catalog {
         self.records.get(&(kind, name.to_vec())).map(Arc::as_ref).filter(|record| !record.words.is_empty())
     }
 
-    /// Returns the names of one kind that were not dropped.
+    /// Returns the names and records of one kind, skipping tombstones.
     pub fn iter(&self, wanted: Kind) -> impl Iterator<Item = (&[u8], &Record)> {
         let found = self.records_of(wanted).filter(|(_, record)| !record.words.is_empty());
         found.map(|((_, name), record)| (&name[..], &**record))
@@ -163,7 +164,7 @@ impl Catalog {
         both.is_some_and(|(mark, record)| mark.version == record.version)
     }
 
-    /// Returns the greatest version that the catalog has had.
+    /// Returns the highest version of any record ever inserted.
     pub fn last_version(&self) -> u64 {
         self.last_version
     }
@@ -217,7 +218,7 @@ impl Catalog {
         taken
     }
 
-    /// Removes the records of dropped names. Only the nodes of a cluster need them.
+    /// Removes all tombstones. They are needed only in cluster mode.
     pub fn forget_dropped(&mut self) {
         self.keep_last_dropped(0);
     }

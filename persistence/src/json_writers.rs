@@ -1,17 +1,18 @@
-//! Infers which server logged an AOF's [unmarked](protocol::json_rules) JSON writes, to replay them with the right
-//! semantics.
+//! Infers which server logged the JSON writes in an AOF, so that they are replayed with that server's semantics. Redis
+//! and Valkey interpret some JSON commands differently. A [marked](protocol::json_rules) write states which semantics
+//! apply, so only unmarked writes need this inference.
 //!
-//! Several servers may have appended to one file. A Balas node leaves *boundaries* in it: its seals (checksum
-//! annotations), and a [`note`] when it appends after another server's commands. Commands before a boundary keep the
-//! semantics with which that node loaded them. The writer of the *tail*, after the last boundary, is inferred as
-//! follows:
+//! Several servers may have appended to one file. Balas leaves two kinds of *boundaries* in the file: *seals* (checksum
+//! annotations), and a [`note`] when it starts appending after another server's commands. Commands before a boundary
+//! are replayed with the semantics that Balas used for them at the time. The commands after the last boundary are the
+//! *tail*, whose writer is inferred as follows:
 //!
-//! | the base is from | the tail is from |
+//! | base written by | tail written by |
 //! |---|---|
 //! | Redis or Valkey, and there is no boundary | probably that server |
-//! | a release of Balas without marks, or the last boundary is its shutdown | Balas |
-//! | Balas, in a data directory that uses a Redis dialect | Balas |
-//! | anything else | an unknown server, because Balas marks its own writes there |
+//! | a Balas release that did not mark writes, or such a release's shutdown seal is the last boundary | Balas |
+//! | Balas, in a data directory that uses a Redis dialect (RDB format variant) | Balas |
+//! | anything else | an unknown server, because Balas would have marked its own writes |
 //!
 //! Balas 0.3 does not mark its writes, and its first base file can look exactly like one from Redis or Valkey.
 //! [`OriginHints`] help to tell them apart.
@@ -35,11 +36,11 @@ pub type AofPosition = (usize, u64);
 /// Clues about which server wrote an AOF base file, other than the file's contents.
 #[derive(Clone, Copy, Debug)]
 pub struct OriginHints {
-    /// The AOF was never rewritten.
+    /// Whether this is the AOF's first base, meaning that the AOF has never been rewritten.
     pub is_first_base: bool,
-    /// The dialect that the configuration selects for a new directory, unless it is the default.
+    /// The dialect that the configuration selects for a new data directory, or `None` if that is the default dialect.
     pub configured_dialect: Option<Dialect>,
-    /// The configuration is meant for Valkey, or for a server that replaces it.
+    /// Whether the configuration was written for Valkey, or for a server that replaces Valkey.
     pub is_configured_as_valkey: bool,
 }
 
@@ -48,9 +49,9 @@ pub struct OriginHints {
 pub struct BaseOrigin {
     /// The server that wrote the commands, if the AOF has no boundaries.
     pub writer: JsonWriteOrigin,
-    /// Balas must mark its own JSON writes in this AOF.
+    /// Whether Balas must mark its own JSON writes in this AOF.
     pub needs_marks: bool,
-    /// Balas 0.3 is a likely writer, although the base does not show it.
+    /// Whether Balas 0.3 may have written the AOF, even though the base does not identify Balas as its writer.
     may_be_balas: bool,
 }
 
@@ -62,7 +63,7 @@ impl Default for BaseOrigin {
 }
 
 impl BaseOrigin {
-    /// Reads the AUX fields at the beginning of an RDB base.
+    /// Infers the origin from the AUX fields at the start of an RDB base.
     pub fn of_rdb(reader: &mut Reader<'_>, hints: OriginHints) -> BaseOrigin {
         let mut fields = Vec::new();
         let is_empty = loop {
@@ -88,7 +89,8 @@ impl BaseOrigin {
         let is_balas = has_sign
             || is_written_as_base && field("repl-id").is_some()
             || is_named(producer) && producer == Dialect::Redis72;
-        // Balas 0.3 takes the dialect of its first base from the configuration, or from the dump that it starts with.
+        // Check whether Balas 0.3 could have chosen this dialect. That release takes the dialect of its first base from
+        // the configuration, or from the dump that it loaded at startup.
         let is_expected = hints.configured_dialect == Some(producer) || hints.is_first_base && !is_empty;
         let lacks_evidence = hints.is_first_base && is_valkey && !hints.is_configured_as_valkey;
         let may_be_balas = is_written_as_base && is_named(producer) && (is_expected || lacks_evidence);
@@ -122,19 +124,20 @@ pub fn note(rules: JsonSemantics) -> String {
     format!("{NOTE}{}\r\n", name_of(rules))
 }
 
-/// Returns the name of the rules in annotations and in `json-log-rules`.
+/// Returns the name used for these semantics in annotations and in the `json-log-rules` directive.
 pub fn name_of(rules: JsonSemantics) -> &'static str {
     if rules == JsonSemantics::Valkey { "valkey" } else { "redis" }
 }
 
-/// One way to replay the tail. [`JsonWriteOrigin::Unknown`] uses Redis' rules, as Balas 0.3 did.
+/// A strategy for replaying the tail, with the writer to assume. [`JsonWriteOrigin::Unknown`] uses Redis' semantics, as
+/// Balas 0.3 did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplayAttempt {
-    /// The files or `json-log-rules` name the writer.
+    /// The writer is known, either from the files or from `json-log-rules`.
     Certain(JsonWriteOrigin),
-    /// Ends at the first command that this writer cannot have logged.
+    /// The writer is a guess. The attempt fails at the first command that this writer could not have logged.
     Strict(JsonWriteOrigin),
-    /// Skips commands that do not fit the data, as Balas 0.3 did.
+    /// The writer is a guess. Commands that cannot be applied to the data are skipped, as in Balas 0.3.
     Lenient(JsonWriteOrigin),
 }
 
@@ -162,7 +165,7 @@ pub struct Boundaries {
 }
 
 impl Boundaries {
-    /// Adds an annotation at `place`, if it is a boundary.
+    /// Records a boundary at `place` if the annotation `line` is a seal or a note.
     pub fn add(&mut self, place: AofPosition, line: &[u8]) {
         let text = str::from_utf8(line).unwrap_or_default().trim_end();
         let is_short_seal = text.len() == 9 && text.bytes().skip(1).all(|byte| byte.is_ascii_hexdigit());
@@ -194,7 +197,7 @@ impl Boundaries {
         }
     }
 
-    /// Returns the rules of a command before the last boundary, and `None` for the tail.
+    /// Returns the semantics of the command at `place`, or `None` if the command is in the tail.
     pub fn rules_at(&self, place: AofPosition) -> Option<JsonSemantics> {
         self.ends.get(self.ends.partition_point(|(end, _)| *end < place)).map(|(_, rules)| *rules)
     }

@@ -1,4 +1,4 @@
-//! The RDB and AOF formats, safe file operations, `redis-check-rdb` and `redis-check-aof`.
+//! The RDB and AOF formats, crash-safe file operations, `redis-check-rdb` and `redis-check-aof`.
 //!
 //! Start with [`rdb`]: [`rdb::Encoder`] and [`rdb::Writer`] write a file, and [`rdb::Reader`] reads one. A [`Dialect`]
 //! selects the formats that a given Redis or Valkey version can read. [`aof::AofWriter`] and [`aof::AofReader`] handle

@@ -10,10 +10,11 @@ use crate::pieces::StreamingBuffer;
 use crate::rdb::{Dialect, Features, Fork, depends_on_reader, dump_as};
 use crate::rebuild;
 
-/// A longer string is sent in pieces of this size.
+/// The maximum number of string bytes per command. Longer strings are split across several SETRANGE commands.
 const STRING_PIECE_BYTES: usize = 256 * 1024;
 
-/// Appends the commands that create keys of one slot with small values. Strings without an expiry time share one command.
+/// Appends the commands that recreate `entries`, which must have small values and belong to one slot. Inline strings
+/// without an expiry are combined into one MSET.
 pub fn entries<'e>(out: &mut Vec<u8>, entries: impl Iterator<Item = &'e Entry>) {
     let mut mset: Vec<&[u8]> = Vec::with_capacity(1 + 2 * entries.size_hint().1.unwrap_or(0));
     mset.push(b"MSET");
@@ -66,7 +67,8 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
     }
 }
 
-/// Like [`entries`], for a large value whose slot is no longer locked.
+/// Like [`entries`], for one large value. Takes the key, expiry and value separately, so that it can run after the slot
+/// lock has been released.
 pub fn parts_in_pieces(
     out: &mut StreamingBuffer<'_, '_>,
     key: &[u8],
@@ -77,7 +79,7 @@ pub fn parts_in_pieces(
         ValueRef::String(string) if string.len() > STRING_PIECE_BYTES => string.to_bytes(),
         _ => return rebuild::parts_in_pieces(out, key, expire_at_ms, value),
     };
-    // The last piece is sent first, so that the string is allocated once.
+    // Send the last piece first, so that the target allocates the full string only once.
     for (index, piece) in bytes.chunks(STRING_PIECE_BYTES).enumerate().rev() {
         command(out, &[b"SETRANGE", key, (index * STRING_PIECE_BYTES).to_string().as_bytes(), piece]);
         out.flush_if_full();

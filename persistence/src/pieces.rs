@@ -3,25 +3,26 @@
 
 use std::ops::{Deref, DerefMut};
 
-/// The minimum size of a piece.
+/// The buffer is flushed once it holds this many bytes. The data of one flush is a *piece*.
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// A callback that drains the buffer and writes its contents. It may pause briefly, and must accept an empty buffer.
 pub type TakePiece<'a> = dyn FnMut(&mut Vec<u8>) + 'a;
 
-/// A buffer to which values are appended.
+/// An output buffer with an optional flush callback.
 pub struct StreamingBuffer<'b, 't> {
     bytes: &'b mut Vec<u8>,
     take: Option<&'t mut TakePiece<'t>>,
 }
 
 impl<'b, 't> StreamingBuffer<'b, 't> {
-    /// Calls `take` whenever there are enough bytes for a piece. The rest stays in `bytes`.
+    /// Creates a buffer that passes each full piece to `take`. Any remainder is left in `bytes` for the caller to
+    /// write.
     pub fn new(bytes: &'b mut Vec<u8>, take: &'t mut TakePiece<'t>) -> Self {
         StreamingBuffer { bytes, take: Some(take) }
     }
 
-    /// Keeps all bytes in `bytes`.
+    /// Creates a buffer that never flushes, so all output accumulates in `bytes`.
     pub fn whole(bytes: &'b mut Vec<u8>) -> Self {
         StreamingBuffer { bytes, take: None }
     }
@@ -36,7 +37,7 @@ impl<'b, 't> StreamingBuffer<'b, 't> {
         }
     }
 
-    /// Gives the owner of the buffer a chance to pause, during long calculations.
+    /// Invokes the callback with no data, giving it a chance to pause during a long computation.
     pub fn pause(&mut self) {
         if let Some(take) = &mut self.take {
             take(&mut Vec::new());

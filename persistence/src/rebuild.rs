@@ -89,7 +89,8 @@ fn raw_part(
     made.value().object().map_or(0, |object| object.len() - expired)
 }
 
-/// Like [`entry`], for the parts of a large entry whose slot is no longer locked.
+/// Like [`entry`], but takes the key, expire time and value separately, so that a large value can be streamed after its
+/// slot has been unlocked.
 pub fn parts_in_pieces(
     out: &mut StreamingBuffer<'_, '_>,
     key: &[u8],

@@ -1,9 +1,9 @@
 //! The Redis 8 and Valkey types that Balas does not support, listed so that error messages can name them.
 
-/// A type that Balas does not have.
+/// A data type that Balas does not support.
 #[derive(PartialEq, Eq, Debug)]
 pub struct UnsupportedType {
-    /// The reply to TYPE.
+    /// The name that the TYPE command reports.
     pub name: &'static str,
     /// The human-readable name, in plural form.
     pub title: &'static str,

@@ -4,7 +4,7 @@
 use crate::error::ReplyError;
 use crate::number::{parse_i64, parse_u64};
 
-/// The start and end of an argument in its buffer.
+/// The start and end offsets of an argument in its buffer.
 pub type Range = (u32, u32);
 
 /// A sentinel start offset that marks a large argument. The range's end is then an index into [`LargeBytes`].
@@ -15,12 +15,12 @@ pub fn large_range(index: usize) -> Range {
     (LARGE, index as u32)
 }
 
-/// The large arguments of a command. Each was received into its own memory instead of the query buffer.
+/// Provides a command's large arguments, each of which was read into its own buffer instead of the query buffer.
 pub trait LargeBytes {
     fn bytes(&self, index: usize) -> &[u8];
 }
 
-/// For commands without large arguments.
+/// The placeholder `LargeBytes` for commands that have no large arguments.
 struct NoLargeArguments;
 
 impl LargeBytes for NoLargeArguments {
@@ -38,13 +38,15 @@ pub struct Argv<'a> {
 }
 
 impl<'a> Argv<'a> {
-    /// Requires: the ranges are in ascending order and inside `buf`. Access to an argument panics otherwise.
+    /// Creates a view of the arguments at `ranges` in `buf`.
+    ///
+    /// Requires: the ranges are in ascending order and inside `buf`. Accessing the arguments may panic otherwise.
     #[inline]
     pub fn new(buf: &'a [u8], ranges: &'a [Range]) -> Argv<'a> {
         Argv { buf, ranges, large: &NoLargeArguments }
     }
 
-    /// Adds the large arguments that ranges made by [`large_range`] refer to.
+    /// Attaches the command's large arguments. Ranges created by [`large_range`] index into `large`.
     pub fn with_large(self, large: &'a dyn LargeBytes) -> Argv<'a> {
         Argv { large, ..self }
     }
@@ -84,14 +86,14 @@ impl<'a> Argv<'a> {
         self.ranges.iter().map(move |&range| argv.at(range))
     }
 
-    /// Returns the arguments in pairs, without the last one if their number is odd.
+    /// Returns the arguments in pairs, ignoring a trailing unpaired argument.
     pub fn pairs(&self) -> impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])> + Clone + use<'a> {
         let argv = *self;
         (0..argv.len() / 2).map(move |i| (argv.get(2 * i), argv.get(2 * i + 1)))
     }
 
-    /// Appends the part of the buffer from the first to the last argument to `bytes`, and the ranges of the
-    /// arguments in this part to `ranges`.
+    /// Copies the command: appends the buffer span that covers all arguments to `bytes`, and appends each argument's
+    /// range, relative to the start of that span, to `ranges`.
     ///
     /// Requires: no argument is large.
     #[inline]
@@ -242,7 +244,7 @@ impl<'a> Args<'a> {
         parse_u64(self.bytes()?).ok_or(ReplyError::NOT_INTEGER)
     }
 
-    /// Consumes the next argument and returns true if it is `word`, in upper or lower case.
+    /// If the next argument equals `word` (ignoring case), consumes it and returns true.
     #[inline]
     pub fn flag(&mut self, word: &str) -> bool {
         match self.peek() {
@@ -271,7 +273,7 @@ impl<'a> Args<'a> {
         tail.iter()
     }
 
-    /// Consumes all arguments that are left and returns them in pairs. Returns `None` if their number is odd.
+    /// Consumes the remaining arguments and returns them in pairs. Returns `None` if an odd number remain.
     pub fn pairs(&mut self) -> Option<impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])> + Clone + use<'a>> {
         let tail = self.argv.tail(self.at);
         if !tail.len().is_multiple_of(2) {

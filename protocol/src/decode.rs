@@ -19,7 +19,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Enough for every reply that a user can ask for.
+    /// Limits for a general-purpose client, high enough for any legitimate reply.
     pub const CLIENT: Limits =
         Limits { line_bytes: 16 << 20, bulk_bytes: 1 << 40, elements: 1 << 33, depth: 1024 };
 }
@@ -114,11 +114,11 @@ fn length(digits: &[u8], max: usize) -> Result<usize, InvalidReply> {
     len.filter(|&len| len <= max).ok_or(InvalidReply::Length)
 }
 
-/// Builds the values of replies. Ignores attributes.
+/// Decodes replies into `Value`s, discarding RESP3 attributes.
 #[derive(Debug)]
 pub struct Decoder {
     limits: Limits,
-    /// The aggregates that are not complete, the outermost one first.
+    /// The stack of incomplete aggregates, outermost first.
     open: Vec<Aggregate>,
 }
 
@@ -186,7 +186,7 @@ fn text_value(kind: u8, bytes: &[u8]) -> Result<Value, InvalidReply> {
     })
 }
 
-/// A reply that [`ReplySkipper`] has found.
+/// The kind of reply that [`ReplySkipper`] skipped.
 #[derive(PartialEq, Eq, Debug)]
 pub enum SkippedReply<'a> {
     /// An error reply, with its text.
@@ -195,16 +195,16 @@ pub enum SkippedReply<'a> {
     Other,
 }
 
-/// Finds the ends of replies without allocating memory, for programs that only count them.
+/// Finds reply boundaries without allocating, for programs that only need to count replies.
 #[derive(Default, Debug)]
 pub struct ReplySkipper {
-    /// The number of values that the current reply still needs. 0 between two replies.
+    /// The number of values left to read in the current reply, or 0 between replies.
     missing: usize,
     is_push: bool,
 }
 
 impl ReplySkipper {
-    /// Like [`Decoder::decode`].
+    /// Skips the next reply and returns its kind. Handles incomplete input like [`Decoder::decode`].
     #[inline]
     pub fn skip<'a>(&mut self, input: &mut &'a [u8]) -> Result<Option<SkippedReply<'a>>, InvalidReply> {
         while let Some(token) = take_token(input, &Limits::CLIENT)? {
@@ -216,7 +216,7 @@ impl ReplySkipper {
                 self.missing = 1;
             }
             let following = match token {
-                // An attribute is followed by the value that it describes.
+                // Count one extra value, because an attribute is followed by the value that it describes.
                 Token::Aggregate { kind: b'|', elements } => elements + 1,
                 Token::Aggregate { elements, .. } => elements,
                 _ => 0,

@@ -16,7 +16,8 @@ pub enum ErrorKind {
     Database,
     /// The machine or container lacks the memory for a value.
     Memory,
-    /// The command has changed nothing, and runs again with exclusive access. The error is not sent.
+    /// An internal signal, never sent to the client: the command has changed nothing and must be retried with exclusive
+    /// access to the dataset.
     NeedsExclusive,
     /// The slot is being handed over to another node. The command waits instead of failing, unless it has already
     /// started.
@@ -29,8 +30,8 @@ pub enum ErrorKind {
 #[derive(Clone, Eq)]
 pub struct ReplyError(ErrorRepr);
 
-/// The kind is repeated in each variant so that it fits in the enum's padding. Size matters, because every handler
-/// returns this type.
+/// An error's kind and text. The kind is repeated in each variant so that it fits in the enum's padding, which keeps
+/// the return type of every command handler small.
 #[derive(Clone, PartialEq, Eq)]
 enum ErrorRepr {
     Fixed(ErrorKind, &'static [u8]),
@@ -197,7 +198,7 @@ impl ReplyError {
         ReplyError::new(format!("MOVED {slot} {host}:{port}"))
     }
 
-    /// `REDIRECT <host>:<port>`: a replica outside of a cluster sends a client to its master.
+    /// `REDIRECT <host>:<port>`: sent by a standalone (non-cluster) replica to redirect a client to the master.
     pub fn redirect(host: &str, port: u16) -> ReplyError {
         ReplyError::new(format!("REDIRECT {host}:{port}"))
     }
@@ -207,12 +208,12 @@ impl ReplyError {
         ReplyError::new(format!("ASK {slot} {host}:{port}"))
     }
 
-    /// Whether this error means that this node does not serve the slots of the command's keys.
+    /// Returns whether this is a routing error, meaning that this node cannot serve the command's keys.
     pub fn is_about_routing(&self) -> bool {
         matches!(self.code(), b"MOVED" | b"ASK" | b"TRYAGAIN" | b"CROSSSLOT" | b"CLUSTERDOWN" | b"REDIRECT")
     }
 
-    /// The error for clients from other hosts if protected mode is on and no password is set.
+    /// The error sent to remote clients when protected mode is on and no password is set.
     pub fn protected_mode() -> ReplyError {
         ReplyError::fixed(
             "DENIED Redis is running in protected mode because protected mode is enabled and no password is \
@@ -231,7 +232,8 @@ impl ReplyError {
         }
     }
 
-    /// Returns the error code, which `INFO errorstats` counts: the first word, or `ERR` if that cannot be a code.
+    /// Returns the error code under which `INFO errorstats` counts this error. The code is the first word, or `ERR` if
+    /// that word is too long or is the entire text.
     pub fn code(&self) -> &[u8] {
         let text = self.as_bytes();
         let longest = &text[..text.len().min(CODE_LEN_MAX + 1)];

@@ -9,11 +9,11 @@
 //!
 //! A class without `]` ends at the end of the pattern. A `\` at the end of the pattern matches a `\`.
 
-/// If a match needs more stars than this, the result is "no match". Redis has this limit because it handles
-/// each star with a recursive call.
+/// Maximum number of `*` wildcards to process before reporting no match. This mirrors a limit in Redis, which recurses
+/// once per `*`.
 const STARS_MAX: usize = 1000;
 
-/// Whether all of `text` matches `pattern`. The time is at most proportional to the product of their lengths.
+/// Returns whether all of `text` matches `pattern`. Runs in `O(pattern.len() * text.len())` time.
 #[inline]
 pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     // Fast path: most patterns start with a literal prefix, which rejects most inputs.
@@ -73,8 +73,8 @@ fn matches_with(pattern: &[u8], text: &[u8], any_case: bool) -> bool {
     pattern[p..].iter().all(|&b| b == b'*')
 }
 
-/// Matches one byte against the first element of `pattern`, which is not a star. Returns the length of the element
-/// if it matches.
+/// Matches one byte against the first element of `pattern`, which must not be `*`. On a match, returns the element's
+/// length in the pattern.
 fn match_byte(pattern: &[u8], byte: u8, any_case: bool) -> Option<usize> {
     let fold = |b: u8| if any_case { b.to_ascii_lowercase() } else { b };
     let (fits, len) = match pattern {

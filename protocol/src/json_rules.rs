@@ -1,9 +1,10 @@
 //! Records whether a logged JSON write has Redis or Valkey semantics. Both servers log these commands verbatim, but the
 //! same command can produce different documents.
 //!
-//! Balas encodes the semantics in the letter case of the command name, called its *mark*. All servers ignore case, and
-//! the length is unchanged, so a replica can mark its master's stream without shifting offsets. The mark then reaches
-//! the AOF, the backlog, chained replicas and slot migration targets.
+//! Balas encodes the semantics in the capitalization of the command name, such as `jsOn.SET`. This capitalization is
+//! the command's *mark*. Command names are case-insensitive and marking preserves their length, so a replica can mark
+//! commands from its master without shifting replication offsets. The mark then reaches the AOF, the backlog, chained
+//! replicas and slot migration targets.
 
 /// Which server's path and write semantics a JSON command follows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,7 +68,7 @@ pub fn is_write(name: &[u8]) -> bool {
     })
 }
 
-/// Returns where the name begins in an encoded JSON command.
+/// Returns the offset of the command name in a RESP-encoded JSON command.
 pub fn name_offset(command: &[u8]) -> Option<usize> {
     command.windows(PREFIX_LEN).position(is_prefix)
 }
@@ -108,7 +109,7 @@ impl SemanticsMark {
         bytes[..PREFIX_LEN].copy_from_slice(self.prefix());
     }
 
-    /// Returns the name of a JSON command with this mark.
+    /// Returns a copy of the JSON command name `name` with this mark applied.
     pub fn on(self, name: &[u8]) -> Vec<u8> {
         [self.prefix(), &name[PREFIX_LEN..]].concat()
     }

@@ -1,5 +1,6 @@
 //! A dataset's *lineage*: the sequence of replication IDs it has had. Comparing two lineages shows which dataset is
-//! newer.
+//! newer. The history under one ID is a *term*, and a term that began with a restart is *provisional*. In the diagram,
+//! A to D are nodes, and R1, R3 and R4 are replication IDs.
 //!
 //! ```text
 //!  A  ──── R1 ────┬──── R3 ────▶         A was promoted at the fork
@@ -8,8 +9,8 @@
 //!  D  ── R1 ──┄┄ R4 ┄┄▶                  D has restarted from an older file. R4 is provisional, so D is behind all three
 //! ```
 //!
-//! Every lineage begins with the empty dataset. This distinguishes two kinds of empty master: one that restarted
-//! without its files is behind all other nodes, while one whose keys were deleted by commands is not.
+//! Every lineage is considered to begin with the empty dataset. A master that is empty because it restarted without its
+//! files is therefore behind all other nodes, whereas a master whose keys were deleted by commands is not.
 
 use std::fmt;
 
@@ -22,8 +23,9 @@ pub struct Term {
     pub replid: String,
     /// The replication offset that the dataset reached in this term.
     pub end: u64,
-    /// Whether the term began with a restart, as opposed to a deliberate decision to abandon later writes. A
-    /// provisional term does not make this dataset diverge from one that has those writes.
+    /// Whether the term began with a restart rather than with a deliberate action such as a promotion. A restart may
+    /// lose the last writes of the previous term by accident, so this dataset counts as behind a dataset that has those
+    /// writes, not as diverged from it.
     pub is_provisional: bool,
 }
 
@@ -59,7 +61,7 @@ pub struct Lineage {
     /// Whether the dataset has keys or functions, excluding those written in provisional terms.
     pub has_keys: bool,
     pub start: FileOrigin,
-    /// The dataset has never had any data, on any node.
+    /// Whether the dataset has always been empty, on every node.
     pub is_blank: bool,
 }
 
@@ -119,8 +121,8 @@ impl Lineage {
     }
 
     /// Returns whether a replica with this dataset should replace its master instead of syncing from it. `was_linked`
-    /// means that the replica has not restarted since it was connected to this master, so it was not stopped for a
-    /// restore.
+    /// means that the replica has kept running since it was connected to this master, which shows that no operator
+    /// stopped it to restore a backup.
     ///
     /// Replacing the master requires an operator's decision, or proof that the master has lost writes from its own
     /// history. Unrelated data proves nothing, because an operator may have put it there.
@@ -143,8 +145,8 @@ impl Lineage {
         }
     }
 
-    /// Returns whether this dataset comes from a successor of the restarted `master`. The old master may still have
-    /// writes that it had not replicated before it was replaced.
+    /// Returns whether this dataset descends from a node that was promoted to replace `master`, which has since
+    /// restarted. This can be true even if `master` has writes that it never replicated.
     pub fn succeeds(&self, master: &Lineage) -> bool {
         master.is_provisional()
             && !(self.is_blank && master.has_keys)
@@ -156,8 +158,9 @@ impl Lineage {
             })
     }
 
-    /// Returns whether an operator may have deliberately rolled back to the term at `index`. This is false for a
-    /// provisional term: it started from the files in question, so any node that shares it has already accepted them.
+    /// Returns whether the loaded files may be a backup from the term at `index`, deliberately restored by an operator.
+    /// Always false for a provisional term: such a term began after the files were loaded, so any node that shares the
+    /// term has already accepted their contents.
     fn may_be_backup_of(&self, index: usize) -> bool {
         self.start == FileOrigin::Unknown && !self.terms[index].is_provisional
     }
@@ -185,7 +188,8 @@ impl Lineage {
         self.terms.push(term);
     }
 
-    /// Truncates the lineage at `point`. If its term is unknown, `point` becomes the only term.
+    /// Truncates the lineage so that it ends at the replication ID and offset in `point`. If the lineage does not
+    /// contain that ID, `point` becomes its only term.
     pub fn cut_at(&mut self, point: &Term) {
         match self.find(&point.replid) {
             Some(at) => {

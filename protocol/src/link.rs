@@ -5,11 +5,12 @@
 //! from the kernel after the process has exited, or from a proxy. A reset, a refused connection or silence proves
 //! nothing, because a firewall can cause them without the process knowing.
 //!
-//! Most proxies change an address or a port, so only a *direct* link counts: both ends see the same two addresses and
-//! ports. A transparent proxy changes nothing, but its close reaches both ends.
+//! To rule out proxies, a FIN counts as evidence only on a *direct* link, where both ends see the same addresses and
+//! ports. Most proxies change at least one of these. A transparent proxy does not, but when it closes a connection,
+//! both ends see the close, so the invariant below applies.
 //!
-//! **Invariant:** both ends apply [`indicates_peer_exit`]. If peers conclude from a close that a master has exited, but it is
-//! still running, then that master concludes from the same close that it has lost their support.
+//! **Invariant:** both ends apply [`indicates_peer_exit`]. If a close makes peers wrongly conclude that a master has
+//! exited, the master sees the same close and concludes that those peers no longer support it.
 
 use std::net::SocketAddr;
 
@@ -19,7 +20,7 @@ pub fn grace_period_ms(timeout_ms: i64) -> i64 {
     (timeout_ms - ELECTION_MS).max(timeout_ms / 2)
 }
 
-/// A digest of the two addresses and ports of a connection, as one end sees them. It is never 0.
+/// A nonzero hash of a connection's source and destination addresses and ports, as seen from one end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndpointsDigest(u64);
 
@@ -32,7 +33,7 @@ impl EndpointsDigest {
         EndpointsDigest((text(from) + &text(to)).bytes().fold(0xcbf2_9ce4_8422_2325, add).max(1))
     }
 
-    /// Decodes a digest received from a peer. Peers that do not support this check send 0.
+    /// Decodes a digest received from a peer. Returns `None` for 0, which is sent by peers that do not compute digests.
     pub fn from_bits(bits: u64) -> Option<EndpointsDigest> {
         (bits != 0).then_some(EndpointsDigest(bits))
     }

@@ -1,7 +1,7 @@
 //! Built-in Balas features that are modules in Redis and Valkey.
 //!
-//! Clients look for them in MODULE LIST, configuration files load them, and a peer may lack them. One table drives all
-//! three cases.
+//! A single table describes these features for three purposes: reporting them in MODULE LIST, recognizing their
+//! `loadmodule` directives, and detecting whether a peer supports them.
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Module {

@@ -1,10 +1,10 @@
-//! Parses integers by the strict rules of Redis.
+//! Parses integers using Redis' strict rules.
 
-/// The length of the longest decimal text of an `i64`: a sign and 19 digits.
+/// Maximum length of an `i64` in decimal: a sign and 19 digits.
 pub const I64_TEXT_MAX: usize = 20;
 
-/// Parses an integer without spaces, `+`, leading zeros or `-0`. Returns `None` if `text` has another form or the
-/// number is out of range.
+/// Parses a canonical decimal integer. Returns `None` if the number is out of range or the text is not canonical:
+/// spaces, `+`, leading zeros and `-0` are all rejected.
 #[inline]
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
@@ -22,7 +22,7 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
         if digit > 9 {
             return None;
         }
-        // Nineteen digits always fit a u64.
+        // This cannot overflow: there are at most 19 digits, which always fit in a `u64`.
         magnitude = magnitude * 10 + u64::from(digit);
     }
     if negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }

@@ -2,15 +2,16 @@
 
 use crate::error::ReplyError;
 
-/// Growing a buffer to this size or more first checks that memory is available.
+/// The capacity at which a buffer counts as large. Available memory is checked before growing a buffer to this size or
+/// more.
 const LARGE_BYTES: usize = 16 << 20;
 /// Slack reserved in a large buffer, in case a caller of [`Reply::room_for`] writes more than it requested.
 const SPARE_BYTES: usize = 4 << 20;
 /// An upper bound on a bulk string's header plus its trailing CRLF.
 const FRAME_BYTES: usize = 64;
-/// Longer strings are copied in pieces of this size. glibc copies larger pieces with `rep movsb`. On AMD processors, this
-/// is slow if the source is page-aligned and the destination starts a few bytes past a page boundary, as it does after
-/// a header.
+/// The chunk size for copying long strings. Chunking stops glibc from using `rep movsb`, which is slow on AMD
+/// processors when the source is page-aligned and the destination starts a few bytes past a page boundary, as happens
+/// after a bulk header.
 const PIECE_BYTES: usize = 2048;
 
 /// The protocol version of a connection, which the client selects with HELLO.
@@ -58,7 +59,7 @@ pub struct Reply<'b> {
     pub out: &'b mut Vec<u8>,
     pub resp: Resp,
     pub limit: ReplyLimit,
-    /// If this is set, parts of the reply are missing, so it must not be sent.
+    /// Set once the reply exceeds its limit. The reply is then incomplete and must not be sent.
     pub overflow: Option<Overflow>,
 }
 
@@ -196,7 +197,7 @@ impl<'b> Reply<'b> {
         });
     }
 
-    /// Writes a null instead of an array: `*-1` in RESP2.
+    /// Writes a null array: `*-1` in RESP2, or a plain null in RESP3.
     pub fn null_array(&mut self) {
         self.raw(match self.resp {
             Resp::V2 => b"*-1\r\n",

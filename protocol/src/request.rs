@@ -1,14 +1,14 @@
 //! Parses commands: RESP arrays of bulk strings, and inline commands.
 //!
-//! If a command has not arrived completely, [`RequestParser`] remembers the position, and parsing continues there when
-//! more bytes have arrived. The arguments stay in the query buffer: the result is their ranges, relative to the first
-//! byte of the command. The caller removes the bytes of the command after it has run it.
+//! If a command is incomplete, [`RequestParser`] remembers its position and resumes there when more bytes arrive.
+//! Arguments stay in the query buffer: the parser returns their ranges, relative to the first byte of the command. The
+//! caller removes the command from the buffer after running it.
 
 use crate::args::{ArgVec, Range};
 use crate::error::ReplyError;
 use crate::number::parse_i64;
 
-/// The maximum length of an inline command, and of a line with a count or a length, in bytes.
+/// The maximum length of an inline command, an array header or a bulk header, in bytes.
 const LINE_MAX: usize = 64 * 1024;
 /// The maximum number of arguments before the client has authenticated.
 const UNAUTHENTICATED_ARGS_MAX: i64 = 10;
@@ -22,7 +22,7 @@ const ARGS_RESERVED_MAX: usize = 1024;
 pub struct Limits {
     /// The maximum length of an argument in bytes (`proto-max-bulk-len`).
     pub bulk_max: i64,
-    /// The client must authenticate first, so stricter limits apply.
+    /// Whether the client has yet to authenticate, in which case stricter limits apply.
     pub unauthenticated: bool,
 }
 
@@ -31,11 +31,11 @@ pub struct Limits {
 pub enum ParseStep {
     /// A complete command of `consumed` bytes. Its arguments are in [`RequestParser::ranges`].
     Command { consumed: usize },
-    /// A complete inline command that owns its arguments, because they can contain escape sequences.
+    /// A complete inline command. Its arguments are copied, because they may need unescaping.
     Inline { consumed: usize, args: ArgVec },
     /// An empty line or an empty array. The caller skips these bytes.
     Nothing { consumed: usize },
-    /// The command has not arrived completely.
+    /// The command is incomplete.
     NeedMore,
 }
 
@@ -44,7 +44,7 @@ pub enum ParseStep {
 pub struct RequestParser {
     /// The number of parsed bytes.
     at: usize,
-    /// The number of arguments that are not parsed yet. 0 before the header of the array is parsed.
+    /// The number of arguments left to parse, or 0 if the array header has not been parsed yet.
     remaining: i64,
     /// The length of the current argument, if its header is parsed.
     bulk: Option<usize>,
@@ -71,12 +71,12 @@ impl RequestParser {
         }
     }
 
-    /// Whether nothing of the current command has been parsed.
+    /// Returns true if no part of the current command has been parsed yet.
     pub fn is_fresh(&self) -> bool {
         self.at == 0
     }
 
-    /// Returns the number of parsed bytes of the current command.
+    /// Returns how many bytes of the current command have been parsed.
     pub fn parsed_len(&self) -> usize {
         self.at
     }
@@ -94,7 +94,8 @@ impl RequestParser {
         Some(len)
     }
 
-    /// Like [`RequestParser::advance`], but also accepts a completely parsed command that has not run yet.
+    /// Like [`RequestParser::advance`], but if a fully parsed command is still waiting to run, returns that command
+    /// again.
     #[inline]
     pub fn resume(&mut self, buf: &[u8], limits: &Limits) -> Result<ParseStep, ReplyError> {
         if self.remaining == 0 && self.at > 0 {
@@ -105,7 +106,7 @@ impl RequestParser {
 
     /// Continues parsing. `buf` must start with the first byte of the command and still contain all earlier bytes.
     ///
-    /// After an error, the caller must send it as the reply and close the connection.
+    /// On failure, the caller must send the error to the client and close the connection.
     pub fn advance(&mut self, buf: &[u8], limits: &Limits) -> Result<ParseStep, ReplyError> {
         if self.remaining == 0 {
             match buf.first() {
@@ -151,12 +152,14 @@ impl RequestParser {
         Ok(ParseStep::Command { consumed: self.at })
     }
 
-    /// Parses a short inline command whose words are separated by single spaces and have no quotes, without copying them.
+    /// Zero-copy fast path for a short inline command whose words are unquoted and separated by single spaces. Returns
+    /// `None` for any other input.
     fn plain_inline(&mut self, buf: &[u8]) -> Option<ParseStep> {
         const SHORT: usize = 256;
         let mut start = 0;
         for (at, &byte) in buf.iter().enumerate().take(SHORT) {
-            // Quotes, spaces and control characters all have byte values up to `'`.
+            // Skip ordinary bytes with a single comparison: quotes, whitespace and NUL are all at or below `'` in
+            // ASCII.
             if byte > b'\'' {
                 continue;
             }
@@ -181,7 +184,7 @@ impl RequestParser {
     /// Parses the header of an argument and returns the argument's length.
     #[inline]
     fn bulk_head(&mut self, buf: &[u8], limits: &Limits) -> Result<Option<usize>, ReplyError> {
-        // Fast path: the length of nearly all arguments has one or two digits.
+        // Fast path: nearly all argument lengths have one or two digits.
         if let Some(&[b'$', a, b, c, d, ..]) = buf.get(self.at..) {
             if b == b'\r' && a.is_ascii_digit() && c == b'\n' {
                 self.at += 4;
@@ -247,15 +250,15 @@ fn inline(buf: &[u8]) -> Result<ParseStep, ReplyError> {
 
 /// Splits a line of an inline command or of redis.conf into words.
 ///
-/// Blanks separate words. A word in double quotes can contain `\n \r \t \b \a \\ \" \xHH`, a word in single quotes
-/// `\'`. Returns `None` if a closing quote is missing or is followed by anything but a blank.
+/// Words are separated by whitespace. Double quotes allow the escapes `\n \r \t \b \a \\ \" \xHH`, and single quotes
+/// allow only `\'`. Returns `None` if a closing quote is missing or is followed by a non-whitespace character.
 pub fn split_quoted(line: &[u8]) -> Option<ArgVec> {
     let mut args = ArgVec::default();
     let mut rest = line;
     loop {
         let blanks = rest.iter().take_while(|&&b| is_blank(b)).count();
         rest = &rest[blanks..];
-        // Like in Redis, a NUL byte ends the line.
+        // As in Redis, a NUL byte ends the line.
         if rest.first().is_none_or(|&b| b == 0) {
             return Some(args);
         }
@@ -280,7 +283,7 @@ fn is_blank(b: u8) -> bool {
     b.is_ascii_whitespace() || b == 0x0b
 }
 
-/// Returns the first word of `text`, without quotes and escape sequences, and its length in `text`.
+/// Returns the first word of `text`, unquoted and unescaped, and the number of bytes consumed.
 fn word(text: &[u8]) -> Option<(Vec<u8>, usize)> {
     let mut word = Vec::new();
     let mut i = 0;
@@ -300,7 +303,8 @@ fn word(text: &[u8]) -> Option<(Vec<u8>, usize)> {
     Some((word, i))
 }
 
-/// Appends the text up to the closing `quote` to `word`. Returns its length in `text`, including the quote.
+/// Unescapes `text` up to the closing `quote`, appending the result to `word`. Returns the number of bytes consumed,
+/// including the quote.
 fn quoted(text: &[u8], quote: u8, word: &mut Vec<u8>) -> Option<usize> {
     let mut i = 0;
     loop {

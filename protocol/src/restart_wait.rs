@@ -4,13 +4,13 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RestartWait {
     Sentinels,
-    /// Under Sentinel: the node's replicas, one of which may have been promoted.
+    /// In a Sentinel deployment, the node's replicas, because one of them may have been promoted.
     Successor,
     /// The other nodes in the shard, which may have writes that this node lost in the restart.
     Replicas,
     LoadingNode,
     FormerMaster,
-    /// A majority of the masters of a cluster.
+    /// Confirmation from a majority of the cluster's masters that this node is still a master.
     Masters,
     /// Another process has this node's ID. This wait never ends.
     DuplicateId,

@@ -1,13 +1,13 @@
-//! The addresses in the directive `cluster-seeds`.
+//! Parses the addresses in the `cluster-seeds` directive.
 
 use std::net::IpAddr;
 
-/// A host at which nodes of this cluster may be found (`cluster-seeds`).
+/// A host to contact in order to discover the other nodes of the cluster (`cluster-seeds`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Seed {
     /// An IP address, or a hostname that may resolve to several addresses.
     pub host: String,
-    /// `None` means the bus port of this node.
+    /// The seed's cluster bus port, or `None` to assume the same port as this node.
     pub bus_port: Option<u16>,
 }
 

@@ -52,7 +52,8 @@ impl fmt::Display for Slot {
     }
 }
 
-/// With 16 tables, one step hashes 16 bytes. Hashing the key byte by byte would take 5 % of the time of a GET.
+/// A slice-by-16 CRC16, which hashes 16 bytes per step. Hashing the key byte by byte would account for 5% of the cost
+/// of a GET.
 static CRC16: crc::Crc<u16, crc::Table<16>> = crc::Crc::<u16, crc::Table<16>>::new(&crc::CRC_16_XMODEM);
 
 /// Returns the slot of `key`. If the key contains a hash tag, only the tag is hashed. The tag is the text between the
@@ -67,8 +68,9 @@ fn checksum(bytes: &[u8]) -> u16 {
     if bytes.len() >= 16 {
         return CRC16.checksum(bytes);
     }
-    // The `crc` crate would process a short input one byte at a time. Table n holds the checksum of a byte followed by
-    // n zeros, so these lookups are independent and can run in parallel.
+    // Use the tables directly, because the `crc` crate would process a short input one byte at a time. Table `n` holds
+    // the checksum of a byte followed by `n` zeros, so the lookups are independent and the CPU can run them in
+    // parallel.
     bytes.iter().rev().zip(CRC16.table()).fold(0, |sum, (&byte, table)| sum ^ table[usize::from(byte)])
 }
 
@@ -85,7 +87,8 @@ fn hashed_part(key: &[u8]) -> &[u8] {
     }
 }
 
-/// Returns false if a short key contains no `{`, which is faster than a search. Returns true for all long keys.
+/// A fast pre-check that avoids a `memchr` call for most short keys. Returns false only if the key is at most 16 bytes
+/// long and contains no `{`.
 #[inline]
 fn may_have_tag(key: &[u8]) -> bool {
     if key.len() > 16 {

@@ -50,7 +50,7 @@ fn words(bits: &SlotBitmap) -> impl Iterator<Item = u64> + '_ {
     bits.as_chunks::<8>().0.iter().map(|bytes| u64::from_le_bytes(*bytes))
 }
 
-/// A set of slots. An empty set has no bitmap, because many nodes have no slots.
+/// A set of slots. An empty set allocates no bitmap, which saves memory for the many nodes that own no slots.
 #[derive(Clone, Default)]
 pub struct SlotSet {
     bits: Option<Box<SlotBitmap>>,
@@ -110,7 +110,7 @@ impl SlotSet {
         bitmap_has(self.bitmap(), slot)
     }
 
-    /// Returns true if the set did not contain the slot.
+    /// Adds a slot. Returns true if it was not already present.
     pub fn insert(&mut self, slot: Slot) -> bool {
         let new = !self.contains(slot);
         if new {
@@ -121,7 +121,7 @@ impl SlotSet {
         new
     }
 
-    /// Returns true if the set contained the slot.
+    /// Removes a slot. Returns true if it was present.
     pub fn remove(&mut self, slot: Slot) -> bool {
         let had = self.contains(slot);
         if let (true, Some(bits)) = (had, &mut self.bits) {
@@ -152,7 +152,8 @@ impl SlotSet {
         let (mut ranges, mut first) = (Vec::new(), None);
         let Some(bits) = &self.bits else { return ranges };
         for (at, word) in words(bits).enumerate() {
-            // A bit for each slot whose membership differs from the previous slot's.
+            // Find the range boundaries: `edges` has a bit set for each slot whose membership differs from the previous
+            // slot's.
             let mut edges = word ^ (word << 1 | u64::from(first.is_some()));
             while edges != 0 {
                 let slot = at as u16 * 64 + edges.trailing_zeros() as u16;

@@ -3,7 +3,8 @@
 use crate::slot::{SLOT_COUNT, Slot};
 use std::sync::LazyLock;
 
-/// This order yields the same tags as `redis-benchmark`, so each program can find the other's keys.
+/// The characters used in tags. This order yields the same tags as `redis-benchmark`, so that benchmarks run with it or
+/// with Balas' tools use the same keys.
 const ALPHABET: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
 /// A hash tag of up to three characters, padded with the closing `}`.
@@ -11,7 +12,8 @@ pub type Tag = [u8; 3];
 
 static TAGS: LazyLock<Vec<Tag>> = LazyLock::new(|| {
     let mut tags = vec![Tag::default(); SLOT_COUNT];
-    // Iterate in reverse, so that each slot ends up with the first of its shortest tags.
+    // Later tags overwrite earlier ones, so iterate in reverse. Each slot then ends up with its shortest tag, with ties
+    // broken by `ALPHABET` order.
     for len in (1..=3).rev() {
         for number in (0..ALPHABET.len().pow(len as u32)).rev() {
             let tag = spell(number, len);

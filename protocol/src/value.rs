@@ -35,7 +35,7 @@ impl Value {
         }
     }
 
-    /// Returns [`Value::bytes`] as text, or an empty string.
+    /// Returns [`Value::bytes`] as lossy UTF-8, or an empty string if that method returns `None`.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(self.bytes().unwrap_or_default()).into_owned()
     }
@@ -49,7 +49,7 @@ impl Value {
         if let Value::Error(text) = self { Some(String::from_utf8_lossy(text).into_owned()) } else { None }
     }
 
-    /// Returns the elements of an array, a set, a map or a push, or nothing for other replies.
+    /// Returns the elements of an array, set, map or push message, or an empty slice for other replies.
     pub fn items(&self) -> &[Value] {
         match self {
             Value::Array(items) | Value::Set(items) | Value::Map(items) | Value::Push(items) => items,
@@ -57,7 +57,7 @@ impl Value {
         }
     }
 
-    /// Like [`Value::items`], but takes the elements.
+    /// Like [`Value::items`], but consumes the value and returns owned elements.
     pub fn into_items(self) -> Vec<Value> {
         match self {
             Value::Array(items) | Value::Set(items) | Value::Map(items) | Value::Push(items) => items,

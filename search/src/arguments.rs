@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 pub type Args<'a> = &'a [&'a [u8]];
 
-/// A cursor over the remaining arguments. The methods' `option` parameter names the option in error messages.
+/// A cursor over the remaining arguments. Methods that take an `option` name use it only in error messages.
 pub(crate) struct Cursor<'a>(pub Args<'a>);
 
 impl<'a> Cursor<'a> {
@@ -63,7 +63,7 @@ impl<'a> Cursor<'a> {
         choice.copied().ok_or_else(|| unsupported(option, value))
     }
 
-    /// Reads an option's value, and fails unless it is the one `supported` value.
+    /// Reads an option's value, and fails unless it equals `supported`, ignoring case.
     pub(crate) fn only(&mut self, option: &'static str, supported: &str) -> Result<(), Error> {
         if self.flag(supported) { Ok(()) } else { Err(unsupported(option, self.value(option)?)) }
     }
@@ -74,7 +74,7 @@ pub(crate) fn keyword(argument: &[u8]) -> String {
     if argument.len() > 32 { String::new() } else { String::from_utf8_lossy(argument).to_ascii_uppercase() }
 }
 
-/// Returns the error for a value of an option that is not implemented.
+/// Returns the error for an unsupported option value.
 pub(crate) fn unsupported(option: &str, value: &[u8]) -> Error {
     Error::Unsupported((&[option.as_bytes(), b" ", &value[..value.len().min(64)]].concat()).into())
 }

@@ -1,9 +1,11 @@
-//! Search timeouts. A search counts its work, and periodically calls back to check whether its time is up.
+//! Search timeouts. A search reports its progress in work units, and a callback is polled at fixed intervals of work to
+//! check for a timeout.
 
 use crate::error::Error;
 use std::cell::Cell;
 
-/// Work units between timeout checks. One unit is roughly one vector distance, or one condition tested on one document.
+/// Work units between timeout checks. One unit is roughly the cost of computing one vector distance, or of testing one
+/// condition on one document.
 const INTERVAL: usize = 1024;
 
 pub struct Deadline<'a> {

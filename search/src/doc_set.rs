@@ -3,7 +3,8 @@
 use crate::postings::DocId;
 use crate::slab::ones;
 
-/// A set that holds more than `1 / SPARSENESS` of all documents uses a bitmap, which is faster than sorting a list.
+/// The density threshold: a set that holds more than `1 / SPARSENESS` of all documents uses a bitmap, because filling a
+/// bitmap is then faster than sorting a list.
 const SPARSENESS: usize = 512;
 
 #[derive(Clone)]
@@ -46,7 +47,7 @@ impl DocSet {
         }
     }
 
-    /// Returns the number of steps that an operation on the whole set takes.
+    /// Returns the cost of an operation on the whole set: the number of list entries or bitmap words.
     pub(crate) fn work(&self) -> usize {
         match self {
             DocSet::List(docs) => docs.len(),
@@ -145,7 +146,7 @@ impl DocSet {
         self
     }
 
-    /// Turns a bitmap with few documents into a list.
+    /// Converts the set to a list if it is a sparse bitmap.
     pub(crate) fn compact(self) -> DocSet {
         match &self {
             DocSet::Bitmap(words) if self.len() * SPARSENESS < words.len() * 64 => {

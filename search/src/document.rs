@@ -1,4 +1,5 @@
-//! The values that an index needs from a key. They are extracted under the slot lock, and analyzed after its release.
+//! The values that an index needs from a key. They are extracted while the key's slot is locked, and analyzed
+//! (tokenized or parsed) after the lock is released.
 
 use crate::definition::{Definition, DocumentProperties, Field, FieldKind};
 use crate::error::DocumentError;
@@ -7,14 +8,15 @@ use crate::vector::VectorSpace;
 use keyspace::thin::SharedBytes;
 use keyspace::types::hash::HashValue;
 
-/// Upper estimates of index growth: bytes per document field, and bytes per byte of text if every word is new.
+/// Pessimistic estimates of how many bytes a document adds to the index: per field, and per byte of text (assuming that
+/// every word is new).
 const GROWTH_PER_FIELD: usize = 256;
 const GROWTH_PER_BYTE: usize = 24;
 
 /// The value of a key.
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
-    /// Fields that have expired at `now_ms` are hidden.
+    /// A hash. Fields that have expired by `now_ms` are treated as missing.
     Hash {
         hash: &'a HashValue,
         now_ms: i64,
@@ -28,7 +30,8 @@ pub(crate) enum RawValue {
     Missing,
     /// A hash field's value, or the strings or vectors at a JSON path. Empty for JSON null.
     Strings(Vec<SharedBytes>),
-    /// JSON numbers, and the [rounding error](Value::rest) of the first one.
+    /// JSON numbers as doubles, plus the [rounding error](Value::rest) of the first number if it is an integer too
+    /// large for a double.
     Numbers(Vec<f64>, Option<i16>),
 }
 
@@ -42,12 +45,14 @@ pub struct Document {
 enum ExtractedValues {
     /// A hash's values: the schema fields in order, and the inputs for options such as FILTER.
     Fields(Vec<RawValue>, Vec<Option<SharedBytes>>),
-    /// A JSON document that shares memory with the key. Paths are evaluated later, because they can have many matches.
+    /// A JSON document that shares memory with the key. Paths are evaluated after the slot lock is released, because a
+    /// path with many matches can be slow.
     Json(json::Value),
 }
 
 impl Document {
-    /// Shares or copies the definition's fields of a hash, or shares a whole JSON document.
+    /// Extracts the values to index. For a hash, shares or copies the fields that `definition` uses. For JSON, shares
+    /// the whole document.
     pub fn extract(definition: &Definition, source: Source<'_>) -> Document {
         let mut growth_bytes = GROWTH_PER_FIELD * (1 + definition.fields.len());
         let content = match source {

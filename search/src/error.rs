@@ -1,4 +1,4 @@
-//! The errors of definitions, queries and documents.
+//! Errors in index definitions, queries and documents.
 
 use std::fmt;
 
@@ -21,7 +21,8 @@ impl fmt::Display for Excerpt {
     }
 }
 
-/// Why a command fails. The text is the whole error reply; as in Redis, most have no code such as `ERR`.
+/// A search command error. Its `Display` text is the complete error reply. As in Redis, most of these replies lack a
+/// code such as `ERR`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     #[error("Timeout limit was reached")]
@@ -142,7 +143,7 @@ pub enum Error {
     Dialect,
 }
 
-/// Why a document is left out of an index. FT.INFO shows the text.
+/// The reason why a document could not be indexed. FT.INFO reports the message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum DocumentError {
     #[error("Invalid numeric value: '{0}'")]

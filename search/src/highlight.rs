@@ -27,7 +27,7 @@ pub(crate) struct HighlightOptions {
     stemmed: TextFields,
 }
 
-/// The words of a query that are not negated, each with the number of its clause.
+/// The query terms to highlight, each with an ID for the clause that it came from. Negated terms are excluded.
 #[derive(Default)]
 pub(crate) struct QueryTerms<'a> {
     language: Language,
@@ -39,7 +39,7 @@ pub(crate) struct QueryTerms<'a> {
     clauses: usize,
 }
 
-/// A word of a text that matches a clause.
+/// A word in the field's text that matches a query clause.
 struct WordMatch {
     bytes: Range<usize>,
     position: usize,
@@ -276,7 +276,7 @@ fn end_of_context(text: &[u8], range: Range<usize>) -> usize {
     rest.find(|&at| is_word_byte(text[at]) || at == range.start).map_or(range.start, |at| at + 1)
 }
 
-/// Appends a text with one space for each run of white space.
+/// Appends `text`, collapsing each run of whitespace into a single space.
 fn append_line(out: &mut Vec<u8>, text: &[u8]) {
     let runs = text.chunk_by(|a, b| a.is_ascii_whitespace() && b.is_ascii_whitespace());
     out.extend(runs.map(|run| if run[0].is_ascii_whitespace() { b' ' } else { run[0] }));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// The format version, sent as the first byte. Increment it when the encoding changes.
 const VERSION: u8 = 1;
 
-/// What SORTBY compares.
+/// A document's value for the SORTBY field.
 #[derive(Clone, Copy, Default, PartialEq, Debug)]
 pub(crate) enum SortValue<T> {
     Number(f64),
@@ -33,12 +33,13 @@ pub struct Hit {
     pub(crate) sequence: u64,
     pub(crate) score: f64,
     pub(crate) sort_value: SortValue<Vec<u8>>,
-    /// One distance per vector clause in the query. `None` if the hit is outside that VECTOR_RANGE.
+    /// One distance per vector clause in the query. An entry is `None` if its clause is a VECTOR_RANGE that the hit
+    /// does not match.
     pub(crate) distances: Vec<Option<f64>>,
     /// The names and values of the fields to return. A JSON null value is `None`.
     pub(crate) fields: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     pub(crate) payload: Option<Vec<u8>>,
-    /// EXPLAINSCORE: a line about the document, and one for each part of the query.
+    /// The EXPLAINSCORE output: one line for the document, and one for each part of the query.
     pub(crate) explanation: Vec<Vec<u8>>,
 }
 
@@ -88,7 +89,7 @@ pub(crate) enum Order {
 }
 
 impl Order {
-    /// A total order. Among equals the older document comes first, or last if the order is descending.
+    /// Compares two hits, defining a total order. On a tie, the older document comes first, or last for `Descending`.
     pub(crate) fn compare(self, a: &Rank<'_>, b: &Rank<'_>) -> Ordering {
         let distance = |rank: &Rank<'_>| rank.distance.unwrap_or(f64::INFINITY);
         let by_age = || (a.sequence, a.key).cmp(&(b.sequence, b.key));
@@ -113,12 +114,12 @@ pub struct Hits {
     /// The total number of matches, including those outside LIMIT.
     pub total: u64,
     pub hits: Vec<Hit>,
-    /// The greatest score of all matches with BM25STD.NORM, and otherwise 0.
+    /// The highest score of any match if the scorer is BM25STD.NORM, or 0 for other scorers.
     pub max_score: f64,
 }
 
 impl Hits {
-    /// Takes the scores from an earlier search that has found the same keys.
+    /// Replaces each hit's score with the score of the same key in `earlier`, if present.
     pub fn take_scores(&mut self, earlier: &Hits) {
         let scores = BTreeMap::from_iter(earlier.hits.iter().map(|hit| (&hit.key, hit.score)));
         self.hits.iter_mut().for_each(|hit| hit.score = scores.get(&hit.key).copied().unwrap_or(hit.score));
@@ -128,7 +129,7 @@ impl Hits {
         let mut out = Writer(vec![VERSION]);
         out.number(self.total);
         out.list(&self.hits, write_hit);
-        // This trailer is needed only for options that older releases lack, so an older node never receives it.
+        // Write the trailer only when needed. Older releases lack the options that need it, so they never receive it.
         if self.max_score > 0.0
             || self.hits.iter().any(|hit| hit.payload.is_some() || !hit.explanation.is_empty())
         {

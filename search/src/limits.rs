@@ -1,4 +1,4 @@
-//! The limits of definitions and queries. Exceeding one is an error, unless its comment says otherwise.
+//! Limits on index definitions and queries. Exceeding a limit is an error unless noted otherwise.
 
 /// Fields per index.
 pub const FIELDS: usize = 1024;
@@ -31,7 +31,7 @@ pub const SORT_KEYS: usize = 32;
 pub const VECTOR_RANGES: usize = 16;
 /// Bytes substituted into a query from PARAMS and synonyms, counting every use.
 pub const PARAMETER_BYTES: usize = 64 << 20;
-/// The words and tags to which all patterns and stems of a query expand.
+/// Total number of words and tags that a query's patterns expand to.
 pub const EXPANSIONS: usize = 1_000_000;
 /// Characters per fuzzy word.
 pub const FUZZY_CHARS: usize = 100;

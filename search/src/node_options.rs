@@ -1,7 +1,8 @@
-//! Settings that the client's node attaches to a query, so that all shards interpret it the same way.
+//! Settings that the coordinator (the node that the client is connected to) attaches to a query, so that all shards
+//! interpret the query the same way.
 //!
-//! These options are sent as PARAMS whose names no query can refer to. An older node ignores unused parameters, but
-//! would reject an unknown argument.
+//! These options are sent as PARAMS whose names no query can refer to. This keeps them compatible with older nodes,
+//! which ignore unused parameters but reject unknown arguments.
 
 use crate::arguments::Cursor;
 use crate::error::Error;
@@ -14,14 +15,14 @@ const INTEGERS: &[u8] = b"node:integers";
 
 #[derive(Clone, Copy, Debug)]
 pub struct NodeOptions {
-    /// A prefix, suffix or infix with fewer bytes matches nothing.
+    /// The minimum length of a prefix, suffix or infix pattern. Shorter patterns match nothing.
     pub min_affix_bytes: usize,
-    /// The maximum number of terms that a pattern expands to. If this is [`limits::EXPANSIONS`] or more, only that
-    /// limit applies.
+    /// The maximum number of terms that a pattern expands to. Has no effect if it is at least [`limits::EXPANSIONS`],
+    /// the hard limit per query.
     pub max_expansions: usize,
     /// The maximum offset and count for LIMIT. `None` selects the command's default.
     pub max_results: Option<usize>,
-    /// Whether the client's node can decode rows that contain exact large integers.
+    /// Whether the coordinator can decode rows that contain exact large integers.
     pub reads_integers: bool,
 }
 

@@ -29,13 +29,14 @@ pub(crate) struct Options<'a> {
     pub with_sort_keys: bool,
     pub with_payloads: bool,
     pub explains_score: bool,
-    /// FILTER, GEOFILTER and INKEYS.
+    /// The extra conditions from the FILTER, GEOFILTER and INKEYS options.
     pub conditions: Vec<Node>,
     pub markup: Option<HighlightOptions>,
     scorer: Option<&'a [u8]>,
     tanh_factor: Option<usize>,
     payload: &'a [u8],
-    /// The node options seen so far. Duplicates are rejected, so that a client's parameter cannot override one.
+    /// The names of the internal `NodeOptions` parameters seen so far. Duplicates are rejected, so that a client cannot
+    /// override these settings through PARAMS.
     node_names: BTreeSet<&'a [u8]>,
     pub timeout_ms: Option<u64>,
 }
@@ -86,7 +87,7 @@ impl<'a> Options<'a> {
             "NOSTOPWORDS" => self.context.keeps_stop_words = true,
             "WITHPAYLOADS" => self.with_payloads = true,
             "EXPLAINSCORE" => self.explains_score = true,
-            // The total is always exact.
+            // Accepted but ignored, because the total count is always exact.
             "WITHCOUNT" | "WITHOUTCOUNT" => {}
             "INORDER" => self.context.proximity.is_in_order = true,
             "SLOP" if cursor.flag("-1") => self.context.proximity.slop = None,

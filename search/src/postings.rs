@@ -19,7 +19,7 @@ impl VectorDocs {
         matches!(self, VectorDocs::Empty)
     }
 
-    /// Returns the estimated growth in bytes. Requires: `doc` is absent.
+    /// Adds `doc`, and returns the estimated number of bytes allocated. Requires: `doc` is not in the set.
     pub(crate) fn insert(&mut self, doc: DocId) -> usize {
         match self {
             VectorDocs::Empty => {
@@ -37,7 +37,7 @@ impl VectorDocs {
         }
     }
 
-    /// Returns the estimated bytes that are freed. Requires: `doc` is present.
+    /// Removes `doc`, and returns the estimated number of bytes freed. Requires: `doc` is in the set.
     pub(crate) fn remove(&mut self, doc: DocId) -> usize {
         let VectorDocs::Many(docs) = self else {
             *self = VectorDocs::Empty;

@@ -1,4 +1,4 @@
-//! The reply of FT.SEARCH.
+//! Writes the FT.SEARCH reply.
 
 use crate::expression::significant;
 use crate::hits::{Hit, Hits, SortValue};

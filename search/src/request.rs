@@ -22,13 +22,13 @@ pub(crate) enum SortKey {
     Distance(usize),
 }
 
-/// The fields of a hit in the reply, in this order.
+/// The fields to return for each hit. They appear in the reply in the order of this struct's members.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct ReplyFields {
     /// Each distance's name, and the index of its vector clause.
     pub distances: Vec<(Vec<u8>, usize)>,
     stored: Vec<(Vec<u8>, Location)>,
-    /// All fields of a hash, or the whole JSON document.
+    /// Whether to also return all fields of a hash, or the whole JSON document.
     has_all: bool,
 }
 
@@ -39,7 +39,7 @@ pub struct Request {
     pub(crate) order: Order,
     offset: usize,
     limit: usize,
-    /// `None` with NOCONTENT.
+    /// The fields to return, or `None` with NOCONTENT or `RETURN 0`.
     pub(crate) content: Option<ReplyFields>,
     pub(crate) scorer: Scorer,
     pub(crate) with_scores: bool,
@@ -49,10 +49,10 @@ pub struct Request {
     markup: Option<HighlightOptions>,
     pub(crate) language: Language,
     pub(crate) with_sort_keys: bool,
-    /// Whether to return the sort key as a string. Redis does so when it loads the key along with all other hash
-    /// fields.
+    /// Whether WITHSORTKEYS returns a numeric sort key as the string stored in the hash. Redis does this if the field
+    /// is not SORTABLE and all hash fields are returned.
     pub(crate) shows_stored_sort_key: bool,
-    /// In dialect 3 and later, a JSON path returns an array of all its matches.
+    /// Whether a JSON path returns an array of all its matches, as it does with `DIALECT 3` and later.
     pub(crate) returns_arrays: bool,
     pub(crate) node: NodeOptions,
     timeout_ms: Option<u64>,
@@ -77,7 +77,7 @@ fn check_aliases(definition: &Definition, query: &Query) -> Result<(), Error> {
 }
 
 impl ReplyFields {
-    /// Returns the TEXT fields by their names in the reply.
+    /// Maps each field name in the reply to the schema's TEXT fields that index its value.
     fn text_fields<'a>(&'a self, definition: &'a Definition) -> BTreeMap<&'a Vec<u8>, TextFields> {
         let all = definition.fields.iter().map(|field| (&field.location.identifier, &field.location));
         let named =
@@ -167,7 +167,7 @@ impl Request {
         })
     }
 
-    /// Returns the argument of TIMEOUT. In Redis, 0 means that there is no limit.
+    /// Returns the TIMEOUT argument, if given. Redis treats 0 as no limit.
     pub fn timeout_ms(&self) -> Option<u64> {
         self.timeout_ms
     }
@@ -307,7 +307,7 @@ impl Request {
         Ok(())
     }
 
-    /// Returns the text of FT.EXPLAIN.
+    /// Formats the query for FT.EXPLAIN.
     pub fn explain(&self, definition: &Definition, is_timed_out: &dyn Fn() -> bool) -> Result<String, Error> {
         self.query.explain(definition, &Deadline::new(is_timed_out))
     }

@@ -8,7 +8,7 @@ const B: f64 = 0.75;
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Scorer {
     Bm25Std,
-    /// BM25STD divided by the highest score, which happens when the shards' results are merged.
+    /// BM25STD divided by the highest score. The division happens when the shards' results are merged.
     Bm25Norm,
     Bm25Tanh {
         factor: f64,
@@ -26,7 +26,7 @@ pub(crate) enum Scorer {
 
 /// The per-document inputs to a scorer. Word counts are multiplied by their field's weight.
 pub(crate) struct DocumentStats<'a> {
-    /// The value of SCORE_FIELD, or SCORE.
+    /// The document's SCORE_FIELD value, or the index's default SCORE.
     pub score: f64,
     pub length: f64,
     /// The frequency of the document's most frequent word.

@@ -13,7 +13,7 @@ pub fn transient_bytes() -> usize {
     TRANSIENT_BYTES.load(Relaxed)
 }
 
-/// Bytes that count as transient until this is dropped.
+/// A guard that adds a byte count to `transient_bytes` until it is dropped.
 #[derive(Default)]
 pub(crate) struct TransientMemory(AtomicUsize);
 
@@ -51,7 +51,7 @@ impl<T> CowArc<T> {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Counts the value as transient until its last owner drops it.
+    /// Marks the value as replaced. Its size, `bytes`, counts toward `transient_bytes` until its last owner drops it.
     pub(crate) fn retire(&self, bytes: usize) {
         self.0.1.set(bytes);
     }

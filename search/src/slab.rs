@@ -10,11 +10,11 @@ const FAN: usize = 64;
 const SPARE: usize = 8;
 const PAGE_BYTES: usize = 40;
 
-/// The items for `FAN` consecutive IDs. This header is stored inline in its branch, so that only the item access misses
-/// the cache.
+/// The items for `FAN` consecutive IDs. This header is stored inline in its branch, so that a lookup usually incurs a
+/// cache miss only for the item itself.
 #[derive(Clone)]
 struct Page<T> {
-    /// One bit per ID in use.
+    /// A bitmask of the IDs in use.
     used: u64,
     /// Sorted by ID. Spare capacity at the end holds default values.
     items: Arc<HeaderSlice<TransientMemory, [T]>>,
@@ -57,7 +57,7 @@ impl<T: Clone + Default> Page<T> {
 
 #[derive(Clone)]
 struct Branch<T> {
-    /// One bit per full page.
+    /// A bitmask of the pages that are full.
     full: u64,
     pages: CowArc<Vec<Option<Page<T>>>>,
 }

@@ -1,11 +1,11 @@
-//! A sorted list whose clones share all leaves that do not change.
+//! A sorted list stored in copy-on-write chunks, called leaves. Clones share all unmodified leaves.
 //!
 //! The caller defines the order, so an item can be the ID of a value stored elsewhere. As with `partition_point`, a
 //! position is specified by a predicate, `is_before`, which is true for all items before it.
 
 use crate::shared::CowArc;
 
-/// A leaf with more items is split.
+/// The maximum number of items in a leaf before it is split.
 const LEAF_LEN: usize = 512;
 /// The maximum spare capacity of a leaf, in items.
 const SPARE: usize = 32;
@@ -19,8 +19,8 @@ pub(crate) struct KeyedId {
     pub id: u32,
 }
 
-/// Reallocates `items` to fit if its spare capacity exceeds `spare`. With `shrink_to_fit`, the allocator would keep a
-/// block that is half full.
+/// Moves `items` to an exactly sized allocation if its spare capacity exceeds `spare`. `shrink_to_fit` is not enough,
+/// because the allocator may keep the old block even if half of it is unused.
 pub(crate) fn trim<T>(items: &mut Vec<T>, spare: usize) {
     if items.capacity() - items.len() > spare {
         let mut exact = Vec::with_capacity(items.len());
@@ -29,6 +29,8 @@ pub(crate) fn trim<T>(items: &mut Vec<T>, spare: usize) {
     }
 }
 
+/// A sorted list of items, split into leaves.
+///
 /// **Invariant:** no leaf is empty.
 #[derive(Clone)]
 pub(crate) struct SortedList<T> {
@@ -51,7 +53,8 @@ impl<T: Copy> SortedList<T> {
         (self.len + self.leaves.len() * SPARE / 2) * size_of::<T>() + self.leaves.len() * LEAF_BYTES
     }
 
-    /// Returns a leaf index and an offset in that leaf. The offset can be past the end only for the last leaf.
+    /// Returns the position that `is_before` specifies, as a leaf index and an offset in that leaf. The offset can be
+    /// past the end only for the last leaf.
     fn find(&self, is_before: impl Fn(T) -> bool) -> (usize, usize) {
         let Some((_, others)) = self.leaves.split_last() else { return (0, 0) };
         let leaf = others.partition_point(|leaf| is_before(leaf[leaf.len() - 1]));

@@ -22,10 +22,10 @@ pub struct Stats {
     /// The number of (document, value) pairs, where a value is a word, tag or number.
     pub records: u64,
     pub document_bytes: u64,
-    /// The size of the indexes of words, tags and numbers.
+    /// The total size of the inverted indexes for words, tags and numbers.
     pub inverted_bytes: u64,
     pub vector_bytes: u64,
-    /// How often a document was rejected because a field had an invalid value.
+    /// The number of times a document was rejected because a field had an invalid value.
     pub failures: u64,
     /// The error message and key of the most recently rejected document.
     pub last_failure: Option<(Vec<u8>, Vec<u8>)>,
@@ -75,7 +75,7 @@ impl Stats {
     }
 }
 
-/// A part of the reply.
+/// A value in the FT.INFO reply.
 enum Item<'a> {
     Text(&'a [u8]),
     Count(u64),
@@ -142,7 +142,7 @@ impl<'a> Item<'a> {
     }
 }
 
-/// Appends the reply of FT.INFO. `percent_indexed` is between 0 and 1.
+/// Appends the FT.INFO reply to `out`. Despite its name, `percent_indexed` is a fraction between 0 and 1.
 ///
 /// The order matters, because node-redis 4 reads the fields by position. Fields that describe Redis internals are 0.
 pub fn info(definition: &Definition, stats: &Stats, percent_indexed: f64, out: &mut Vec<u8>, resp3: bool) {

@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub struct TermCounts {
     documents: u64,
-    /// Document counts, keyed by the index of a query word and a term similar to that word. FT.TAGVALS always uses
-    /// index 0.
+    /// Document counts, keyed by `(query word index, term)`. For FT.SPELLCHECK, the term is the query word or a
+    /// possible correction. For FT.TAGVALS, the term is a tag and the index is always 0.
     terms: BTreeMap<(u64, Vec<u8>), u64>,
 }
 
@@ -100,7 +100,8 @@ impl TagValues {
 
 #[derive(Default)]
 pub struct SpellCheck {
-    /// The distinct words of the query, each with its fields and the pattern of its corrections.
+    /// The query's distinct words, each with the fields to search and a fuzzy pattern that matches its possible
+    /// corrections.
     words: Vec<(Vec<u8>, TextFields, Pattern)>,
     /// The dictionaries named by TERMS INCLUDE and TERMS EXCLUDE.
     pub included: BTreeSet<Vec<u8>>,

@@ -1,4 +1,5 @@
-//! The encoding of results between nodes: numbers have eight bytes, little-endian, and a length precedes bytes and lists.
+//! The wire format for search results sent between nodes. Numbers are encoded as eight little-endian bytes. Byte
+//! strings and lists are length-prefixed.
 
 #[derive(Clone, Default)]
 pub(crate) struct Writer(pub Vec<u8>);

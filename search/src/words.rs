@@ -7,16 +7,16 @@ use rust_stemmers::{Algorithm, Stemmer};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// The stop words of an index without STOPWORDS.
+/// The stop words used if FT.CREATE has no STOPWORDS option.
 const DEFAULT_STOP_WORDS: [&str; 33] = [
     "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it", "no",
     "not", "of", "on", "or", "such", "that", "the", "their", "then", "there", "these", "they", "this", "to",
     "was", "will", "with",
 ];
 
-/// Shorter words in documents are not stemmed.
+/// The minimum length at which a word in a document is stemmed.
 pub(crate) const MIN_STEMMED_BYTES: usize = 4;
-/// Longer words get no stem or phonetic code.
+/// The maximum length of a word that is stemmed or phonetically encoded.
 const MAX_ANALYZED_BYTES: usize = 256;
 const MIN_PHONETIC_BYTES: usize = 3;
 
@@ -59,7 +59,7 @@ pub(crate) fn spans(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
-/// Returns one of the [`spans`] in lower case, and without its escapes.
+/// Unescapes and lowercases a word found by [`spans`].
 pub(crate) fn normalized(span: &[u8]) -> Vec<u8> {
     let mut word = span.to_vec();
     let mut is_escape = false;
@@ -70,7 +70,7 @@ pub(crate) fn normalized(span: &[u8]) -> Vec<u8> {
     lower_case(word)
 }
 
-/// Returns the words of a text in lower case.
+/// Splits `text` into unescaped, lowercase words.
 pub(crate) fn split(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     spans(text).map(|span| normalized(&text[span]))
 }
@@ -122,13 +122,13 @@ impl Language {
         LANGUAGES[usize::from(self.0)].0
     }
 
-    /// Returns the stem of a word in lower case.
+    /// Returns the stem of `word`, which must already be lowercase.
     pub(crate) fn stem(self, word: &[u8]) -> Vec<u8> {
         match str::from_utf8(word) {
             Ok(text) if word.len() <= MAX_ANALYZED_BYTES => {
                 let algorithm = LANGUAGES[usize::from(self.0)].1;
-                // The Greek stemmer panics for some words, such as "αντιθετε". The server's panic hook lets this panic
-                // unwind.
+                // The Greek stemmer panics on some words, such as "αντιθετε", so catch the panic and leave the word
+                // unstemmed. The server's panic hook lets this panic unwind.
                 std::panic::catch_unwind(|| Stemmer::create(algorithm).stem(text).as_bytes().to_vec())
                     .unwrap_or_else(|_| word.to_vec())
             }

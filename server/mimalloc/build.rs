@@ -1,4 +1,4 @@
-//! Compiles the sources of mimalloc that `libmimalloc-sys` contains, with the settings in `src/mimalloc.c`.
+//! Compiles the mimalloc sources bundled with `libmimalloc-sys`, using the settings in `src/mimalloc.c`.
 
 use std::env;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ fn main() {
         .file("src/mimalloc.c")
         .include(&headers)
         .include(headers.with_file_name("src"))
-        // Debug information would turn frame pointers on, which make each allocation slower.
+        // Omit debug information: enabling it also enables frame pointers, which slow down every allocation.
         .debug(false)
         .warnings(false)
         .flag("-Wno-error=date-time")

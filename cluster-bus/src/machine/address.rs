@@ -49,8 +49,8 @@ impl Machine {
         }
     }
 
-    /// Updates the sender's address if it is unreachable at its known one. Used when a node replies on a link that was
-    /// not opened to that node.
+    /// Updates the sender's address, unless the sender is reachable at its known address. Called when a node replies on
+    /// a link that was not opened to reach that node.
     pub(super) fn locate_sender(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
         if let Some(idx) = self.nodes.find(&header.sender).filter(|idx| self.answered_link_to(*idx).is_none())
         {
@@ -88,8 +88,8 @@ impl Machine {
     /// Learns this node's IP from the local address of a link that received a PING or MEET, unless
     /// `cluster-announce-ip` is set.
     ///
-    /// A PING replaces a known IP only to return to the preferred IP, or if it comes from a cluster member and no
-    /// member is still connected to the old IP.
+    /// A MEET always sets the IP, and makes it the preferred IP. A PING replaces a known IP in only two cases: it
+    /// arrived at the preferred IP, or it came from a cluster member and no member is still connected to the old IP.
     pub(super) fn learn_own_ip(&mut self, cx: &mut Cx<'_>, link: LinkId, is_meet: bool) {
         let Some(&Link { local_ip, node: sender, .. }) = self.links.get(link) else { return };
         if self.config.announce_ip.is_some() || local_ip.is_empty() {

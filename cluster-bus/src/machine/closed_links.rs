@@ -1,9 +1,12 @@
 //! Protects a running master whose peer may have mistaken a closed link for a [process exit](super::process_end).
 //!
-//! A transparent proxy closes both of its connections with a FIN, and also turns a reset into a FIN. The mistake is
-//! therefore possible whenever a direct link is closed gracefully, or closed by this node. The peer is then *in doubt*
-//! until it answers a lease request that was sent after its links were restored. By then the peer has discarded the
-//! closed link, so a late FIN has no effect.
+//! A transparent proxy closes both of its connections with a FIN, and also turns a reset into a FIN. A peer can
+//! therefore make this mistake whenever a link that appears to be direct is closed gracefully, or closed by this node.
+//! The peer is then *in doubt* until it answers a lease request that was sent after its links were restored. By then
+//! the peer has discarded the closed link, so a late FIN has no effect.
+//!
+//! A *lease* is a time-limited promise from a *voter* (a master with slots) not to vote for this master's replicas. A
+//! *fast failover*, which follows a process exit, does not wait for leases to expire.
 //!
 //! **Invariant:** while a replica of this master is in doubt, leases from voters in doubt do not count. A fast failover
 //! requires both the replica and the voters to have seen the link close.
@@ -12,13 +15,14 @@ use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine};
 
 /// The maximum time that a peer stays in doubt, in node timeouts: one for a replica's evidence of the exit to expire,
-/// and one for a lease.
+/// and one for a lease to expire.
 const DOUBT_TIMEOUTS: i64 = 2;
 
 impl Machine {
     /// Records that a link was closed gracefully, or by this node. Requires: the link has not been removed yet.
     pub(super) fn note_close(&mut self, cx: &Cx<'_>, link: LinkId) {
-        // The node that accepts an idle link relies on it even before its PONG arrives here.
+        // An idle link exists only to detect a process exit. Count it as soon as it connects: the peer relies on the
+        // link even before the peer's PONG arrives here.
         let is_idle = self.is_idle_link(link) && self.links.is_up(link);
         if let Some(idx) =
             self.links.get(link).filter(|link| link.is_direct() || is_idle).and_then(|link| link.node)

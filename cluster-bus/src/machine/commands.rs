@@ -17,7 +17,7 @@ const IMPORT_PROTECTION_TIMEOUTS: i64 = 2;
 const IMPORT_RECLAIMS: u8 = 16;
 
 impl Machine {
-    /// CLUSTER MEET. `ip` must be numeric. Another MEET during the handshake with an address has no effect.
+    /// CLUSTER MEET. `ip` must be numeric. Has no effect if a handshake with that address is already in progress.
     pub fn meet(&mut self, cx: &mut Cx<'_>, ip: &str, port: i64, bus_port: i64) -> Result<(), CommandError> {
         let invalid = || CommandError::InvalidAddress { ip: ip.to_owned(), port };
         let parsed: IpAddr = ip.parse().map_err(|_| invalid())?;
@@ -107,13 +107,13 @@ impl Machine {
         self.finish_call(cx, start);
     }
 
-    /// Makes this replica a master without data.
+    /// Turns this replica into an empty master in a new shard.
     fn leave_shard(&mut self, cx: &mut Cx<'_>) {
         self.become_master(cx);
         cx.out.push(Action::FlushData);
         self.master_open_slots.clear();
         self.transfers.clear();
-        // Otherwise, other nodes would mistake this one for a former master of its old shard.
+        // Use a new shard ID, so that peers do not mistake this node for a former master of its old shard.
         self.me_mut().shard = ShardId::random(cx.rng);
     }
 
@@ -267,7 +267,7 @@ impl Machine {
             notice(cx, format!("configEpoch updated after importing slot {slot}"));
         }
         self.announcements.claims = true;
-        // If this is its first slot, this master has no lease yet.
+        // Request leases now: a master needs them to accept writes, and has none yet if this is its first slot.
         self.renew_lease(cx);
         self.todo.save_and_update();
     }

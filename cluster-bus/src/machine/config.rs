@@ -1,4 +1,7 @@
 //! The settings of the cluster bus.
+//!
+//! Several timings concern *leases*. A lease is a time-limited promise from a *voter* (a master with slots) to another
+//! master not to vote for that master's replicas.
 
 use super::Seed;
 use crate::for_clients::ClientFacingInfo;
@@ -14,9 +17,9 @@ pub struct Config {
     pub ping_interval_ms: i64,
     /// `cluster-replica-validity-factor`. 0 means that the age of a replica's data does not matter.
     pub replica_validity_factor: i64,
-    /// `repl-ping-replica-period`, which is added to the maximum age of a replica's data.
+    /// `repl-ping-replica-period`. Added to the maximum data age at which a replica may still fail over.
     pub repl_ping_period_ms: i64,
-    /// `cluster-migration-barrier`: the number of replicas that a master keeps when another one migrates.
+    /// `cluster-migration-barrier`: a replica migrates only if its master is left with at least this many replicas.
     pub migration_barrier: usize,
     /// `cluster-allow-replica-migration`.
     pub allow_replica_migration: bool,
@@ -49,7 +52,7 @@ pub struct Config {
     /// `cluster-announce-human-nodename`, empty if none.
     pub human_nodename: String,
     pub for_clients: ClientFacingInfo,
-    /// `cluster-blacklist-ttl`: how long gossip cannot add a node again after CLUSTER FORGET.
+    /// `cluster-blacklist-ttl`: how long after CLUSTER FORGET gossip is prevented from re-adding the node.
     pub blacklist_ttl_ms: i64,
     /// `cluster-manual-failover-timeout`. The master pauses writes for at most twice as long.
     pub manual_failover_timeout_ms: i64,
@@ -65,7 +68,8 @@ pub struct Config {
 
 /// The minimum node timeout for leases. With a shorter one, which only tests use, leases would expire between ticks.
 const MIN_TIMEOUT_FOR_LEASES_MS: i64 = 500;
-/// The safety margin in a voter's promise not to replace a master, added to the node timeout and the renewal interval.
+/// The safety margin for leases. A voter's promise lasts at most the node timeout plus the renewal interval plus this
+/// margin.
 const LEASE_MARGIN_MS: i64 = 350;
 
 impl Default for Config {

@@ -1,4 +1,4 @@
-//! Finds nodes whose addresses have changed, by resolving their host names and the seeds.
+//! Finds nodes whose addresses have changed, by resolving their host names and the names in `cluster-seeds`.
 //!
 //! A node that moves announces its new address when it connects to the others. That fails if all nodes have moved.
 //! While a node is missing, names are therefore resolved, and each new address gets a *probe*: a link that closes after
@@ -22,7 +22,7 @@ const MAX_INTERVAL_MS: i64 = 10_000;
 const PROBE_TIMEOUT_MS: i64 = 3000;
 /// How long the result of a successful probe is cached.
 const ANSWER_VALID_MS: i64 = 60_000;
-/// The maximum number of probes that are running or remembered.
+/// The maximum number of probes, counting both running probes and cached results.
 const PROBES_MAX: usize = 2048;
 
 #[derive(Default)]
@@ -80,7 +80,8 @@ impl Machine {
         let address = (ip, bus_port);
         let is_reached = |idx: NodeIdx| idx == self.me || self.answered_link_to(idx).is_some();
         let is_there = |(idx, node): (NodeIdx, &Node)| {
-            // On the peer, a probe would replace the regular link that is still being opened.
+            // Do not probe while the regular link is still being opened: the peer would replace that link with the
+            // probe.
             let is_connecting = node
                 .link
                 .and_then(|link| self.links.get(link))

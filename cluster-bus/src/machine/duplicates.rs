@@ -10,14 +10,14 @@
 //!    │ leaves the bus
 //! ```
 //!
-//! If the original does not answer in time, the node has moved, and the new process is accepted.
+//! If the original does not answer in time, the node is assumed to have moved, and the new process is accepted.
 
 use super::discovery::MISSING_AFTER_MS;
 use super::node::NodeIdx;
 use super::{Cx, LinkId, LogLevel, Machine, log};
 use crate::wire::{Header, Heartbeat, ShortMessage};
 
-/// The upper limit for the original process's reply timeout, which is otherwise a quarter of the node timeout.
+/// The original process must reply within this time or a quarter of the node timeout, whichever is shorter.
 const ANSWER_MAX_MS: i64 = 2000;
 const CHALLENGES_MAX: usize = 64;
 
@@ -52,7 +52,7 @@ impl Machine {
                 }
                 cx.now_ms - sent_ms < (self.config.node_timeout_ms / 4).min(ANSWER_MAX_MS)
             }
-            // This process has just started, and has not tried the known address yet.
+            // Right after startup, do not accept a new address until there has been time to try the known address.
             None => {
                 let known = self.nodes[idx].address;
                 let has_moved = self
@@ -97,8 +97,8 @@ impl Machine {
         self.send_short(cx, link, ShortMessage::Duplicate);
     }
 
-    /// Leaves the bus because another process has this node's ID. The report is ignored if at least half of the other
-    /// voters accept this process.
+    /// Handles a report that another process has this node's ID, by leaving the bus. The report is ignored if at least
+    /// half of the other voters (masters with slots) accept this process.
     pub(super) fn process_duplicate(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
         let voters = self.nodes.iter().filter(|(idx, node)| *idx != self.me && node.is_voter());
         let (accepting, others): (Vec<_>, Vec<_>) =

@@ -9,7 +9,8 @@
 //!               └───4 × node-timeout── expired
 //! ```
 //!
-//! If the cause disappears, the candidate withdraws and notifies the *voters*, which are the masters with slots.
+//! An election is scheduled when there is a *cause*, such as a failed master. If the cause disappears, the candidate
+//! withdraws and notifies the *voters*, which are the masters with slots.
 //!
 //! In a synchronous shard, the candidates are *in-sync members*: replicas that hold every acknowledged write. A voter
 //! keeps a *pledge*, a non-expiring record of its vote for such a candidate.
@@ -27,20 +28,20 @@ pub(super) const EXCHANGE_DELAY_MS: i64 = 200;
 /// The delay after the master's process exits. It avoids a failover if the master restarts quickly, or if the whole
 /// cluster is being killed.
 const RESTART_DELAY_MS: i64 = 300;
-/// The delay for each replica of the same master that has more data.
+/// The election delay added for each sibling replica that has more data.
 const RANK_DELAY_MS: i64 = 1000;
-/// The delay for each replica of the same master that has the same offset and a smaller ID.
+/// The election delay added for each sibling replica that has the same offset and wins the tie-break.
 const TIE_DELAY_MS: i64 = 250;
-/// The delay for each other failed or exited master with a smaller ID, so that elections in different shards use
-/// different epochs.
+/// The election delay added for each failed or exited master whose ID is smaller than that of this node's master. This
+/// staggers the elections of different shards, so that they use different epochs.
 const SHARD_DELAY_MS: i64 = 50;
 /// The base delay between vote requests. It doubles every second attempt, and is multiplied by a random factor of 1 to
 /// 3.
 const RETRY_DELAY_MS: i64 = 100;
 /// How long the master's FAIL flag may take to reach the voters.
 const FAIL_SPREADS_MS: i64 = 1000;
-/// The tolerance for comparing timestamps from gossip with those saved before a restart. They have one-second
-/// resolution.
+/// The tolerance for comparing timestamps from gossip with those saved before a restart. Gossip timestamps have
+/// one-second resolution.
 const TIMES_DIFFER_MS: i64 = 2000;
 /// How long an in-sync member waits after its election expires, which gives the master time to remove the member from
 /// the in-sync set. A member also waits this long for a competing candidate.
@@ -67,7 +68,7 @@ pub(super) enum ElectionCause {
 /// The current election of this replica.
 #[derive(Default)]
 pub(crate) struct Election {
-    /// `None` if there is no election.
+    /// Why this node is running for election, or `None` if there is no election.
     cause: Option<ElectionCause>,
     /// The scheduled start time, which may be in the past.
     starts_ms: i64,
@@ -87,9 +88,9 @@ enum Phase {
     #[default]
     Scheduled,
     Asking {
-        /// The epochs in which votes were requested. Late votes count in each of them.
+        /// One entry per epoch in which votes were requested. A late vote still counts toward its own epoch.
         attempts: Vec<Attempt>,
-        /// When to request votes again, because the voters may have refused.
+        /// When to request votes again. Set when there is a sign that the voters have refused.
         retry_ms: Option<i64>,
         /// When an in-sync member or a master requests votes again even without a sign of refusal. Earlier votes that
         /// were delayed by slow disks still count.
@@ -217,7 +218,8 @@ impl Machine {
         if won.is_none()
             && self.election.attempts().last().is_some_and(|attempt| attempt.voters.len() >= quorum)
         {
-            // The voters disagree about which nodes are voters, because another election is in progress.
+            // Enough votes arrived, but not all of them count: a concurrent election has left the voters disagreeing
+            // about which nodes are voters. Yield to that election or retry.
             if self.yields_to_other_shard() {
                 self.election.postpone(cx.now_ms + MEMBER_PAUSE_MS);
                 return self.announce_withdrawal(cx);
@@ -242,13 +244,13 @@ impl Machine {
         }
     }
 
-    /// Returns the number of votes needed to win. For re-election, a voter needs votes from half of all voters, not
-    /// counting its own. That overlaps with every quorum that could elect a successor.
+    /// Returns the number of votes needed to win. A master seeking re-election needs votes from half of all voters, not
+    /// counting its own vote. Any such set overlaps every quorum that could elect a successor.
     fn votes_needed(&self) -> usize {
         if self.me().is_voter() { self.state.size.div_ceil(2) } else { self.quorum() }
     }
 
-    /// Returns the master of this node's shard if there is a cause for an election.
+    /// Returns the master of this node's shard and the cause for an election, or `None` if no election is needed.
     fn master_to_replace(&self, cx: &Cx<'_>) -> Option<(NodeIdx, ElectionCause)> {
         if self.me().is_master() {
             return self.needs_reelection(cx).map(|reason| (self.me, ElectionCause::Opposed(reason)));
@@ -273,8 +275,9 @@ impl Machine {
         if is_member.is_some() {
             return None;
         }
-        // Without another replica, the writes accepted by this node are lost if it also fails. With `appendfsync
-        // always`, it is better to wait for the master, which may restart soon.
+        // With `appendfsync always` and no other available replica, skip the fast failover and wait for the master,
+        // which may restart soon. Once promoted, this node would hold the only copy of new writes, and they would be
+        // lost if it also failed.
         let is_available = |other: &NodeIdx| *other != self.me && !self.nodes[*other].has(NodeFlags::FAILING);
         let may_return = !self.nodes[idx].has(NodeFlags::NOADDR);
         if self.replication.syncs_each_write
@@ -296,7 +299,8 @@ impl Machine {
             && !self.handover.is_leaving()
     }
 
-    /// Whether the master and a quorum of the voters support fast failover.
+    /// Whether the master and a quorum of the voters support fast failover: an election that follows the master's
+    /// process exit without waiting for the node timeout.
     fn can_be_elected_early(&self, master: NodeIdx) -> bool {
         let understands =
             |node: &Node| node.is_voter() && node.abilities.is_balas && node.abilities.grants_leases;
@@ -304,7 +308,8 @@ impl Machine {
         understands(&self.nodes[master]) && voters >= self.quorum()
     }
 
-    /// Cancels an election whose cause has disappeared. The voters deny the master a lease until they are notified.
+    /// Cancels an election whose cause has disappeared, and notifies the voters. Until notified, they deny the master
+    /// the lease that it needs to accept writes.
     fn withdraw(&mut self, cx: &mut Cx<'_>) {
         let was_candidate = self.election.is_candidate();
         self.election.forget();
@@ -336,8 +341,9 @@ impl Machine {
         let age_ms = match (self.replication.master_link, self.replication.provenance) {
             (MasterLink::Up { last_interaction_ms: at_ms } | MasterLink::Down { since_ms: at_ms }, _)
             | (MasterLink::Never, DatasetOrigin::Replica { until_ms: at_ms }) => now_ms - at_ms,
-            // A former master is eligible if its successor failed so soon that Redis would not yet have replaced the
-            // former master. In Redis, failure detection can take one and a half node timeouts.
+            // This node is a former master that never synced with its successor. It is eligible if the successor failed
+            // within 1.5 node timeouts. Redis can take that long to detect a failure, so under Redis this node would
+            // still be the master.
             (MasterLink::Never, DatasetOrigin::Master { until_ms }) => {
                 let served_ms = self.nodes[master].reported_alive_ms.unwrap_or(now_ms) - until_ms;
                 return served_ms
@@ -355,7 +361,8 @@ impl Machine {
     }
 
     /// Whether a different node replies at the address of `master`, which suggests that the master has lost its files.
-    /// The same check applies to an earlier master of the shard that was replaced only because of a fast failover.
+    /// Also returns true if that happened to an earlier master of the shard that would still be the master without fast
+    /// failover.
     fn has_lost_master_for_good(&self, master: NodeIdx) -> bool {
         let successor = &self.nodes[master];
         let was_replaced_early = |node: &Node| {
@@ -425,7 +432,7 @@ impl Machine {
             cx,
             format!("Start of election delayed for {delay_ms} milliseconds (rank #{rank}, offset {offset})."),
         );
-        // The other replicas of this master compare this node's offset with their own.
+        // Send this node's offset to its sibling replicas, so that they can compute their ranks.
         self.broadcast_pong(cx, PongRecipients::MyShard);
     }
 
@@ -455,7 +462,8 @@ impl Machine {
         let repeat_ms = opposed_ms.or(self.master_silent_ms()).map(|waited_ms| cx.now_ms + 2 * waited_ms);
         self.election.ask(self.current_epoch, repeat_ms);
         notice(cx, format!("Starting a failover election for epoch {}.", self.current_epoch));
-        // The FAIL message uses the same links as the vote request, so it arrives first.
+        // The voters may not know of the failure yet, so send FAIL first. It uses the same links as the vote request,
+        // which preserves the order.
         if self.nodes[master].is_failed() && cx.now_ms - self.nodes[master].fail_ms < FAIL_SPREADS_MS {
             self.broadcast_fail(cx, master);
         }
@@ -483,9 +491,9 @@ impl Machine {
         }
     }
 
-    /// Lets another replica of the same master finish its election, unless it has less data. Voters may be deferring
-    /// their votes until their promises to the master expire, and a request in a greater epoch would invalidate those
-    /// votes.
+    /// Postpones this node's election so that `candidate`, a sibling replica with at least as much data, can finish its
+    /// own. Voters may be deferring their votes for `candidate` until the master's lease expires, and a request in a
+    /// greater epoch would invalidate those votes.
     pub(super) fn yield_to_candidate(&mut self, cx: &Cx<'_>, candidate: NodeIdx) {
         let node = &self.nodes[candidate];
         let election = &self.election;
@@ -497,7 +505,7 @@ impl Machine {
         }
     }
 
-    /// Counts the vote of a master. Ignores a second vote of the same master, and votes for other epochs.
+    /// Counts a master's vote. Ignores duplicate votes, and votes for epochs that are not part of this election.
     pub(super) fn count_vote(&mut self, sender: NodeIdx, epoch: Epoch) {
         let attempt = self.election.attempts_mut().iter_mut().find(|attempt| attempt.epoch == epoch);
         if let Some(attempt) = attempt
@@ -528,7 +536,8 @@ impl Machine {
 
     fn win_election(&mut self, cx: &mut Cx<'_>, epoch: Epoch) {
         notice(cx, "Failover election won: I'm the new master.".to_owned());
-        // The old master may have voted in these epochs, and a shard gets only one vote per epoch.
+        // Do not vote in any epoch up to the current one: the old master may have done so, and a shard gets only one
+        // vote per epoch.
         self.obligations.abstain_until(self.current_epoch);
         if self.me().config_epoch < epoch {
             self.me_mut().config_epoch = epoch;

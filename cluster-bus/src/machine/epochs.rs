@@ -1,4 +1,4 @@
-//! Changes of configuration epochs without an election.
+//! Changes to configuration epochs that need no election.
 
 use super::node::NodeIdx;
 use super::{Cx, LogLevel, Machine, log, notice};
@@ -46,7 +46,8 @@ impl Machine {
         if !collides || other.id <= me.id {
             return;
         }
-        // A synchronous master without a lease may have been replaced, and must not overtake its successor's epoch.
+        // A synchronous master whose lease has expired may already have been replaced. It must keep its epoch, because
+        // a new one could exceed its successor's.
         let may_be_replaced = me.shard != other.shard
             && self
                 .in_sync

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// The context for one call into the state machine: clocks, random number generator and output buffer.
 pub struct Cx<'a> {
-    /// Unix time. It can be the same in several calls, but should not decrease.
+    /// The current Unix time. Consecutive calls may pass the same value, but it should not decrease.
     pub now_ms: i64,
     /// Monotonic time, in milliseconds since an arbitrary origin. It keeps advancing while the process is stopped or
     /// the host sleeps.
@@ -57,7 +57,8 @@ impl fmt::Debug for LinkId {
 /// An input to the state machine. Events for closed links are ignored.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// Runs periodic work, which Redis does every 100 ms. A longer interval only delays reactions.
+    /// Triggers periodic work. Send it every 100 ms, as Redis does. A longer interval is safe, but slows the node's
+    /// reactions.
     Tick,
     /// An outgoing connection is established.
     LinkUp { link: LinkId, endpoints: EndpointsDigest },
@@ -71,12 +72,13 @@ pub enum Event<'a> {
     LinkAborted { link: LinkId },
     /// Another node has connected. The addresses come from the socket.
     IncomingOpened { link: LinkId, peer_ip: NodeIp, local_ip: NodeIp, endpoints: EndpointsDigest },
-    /// An answer to [`Action::Resolve`], one for each address.
+    /// A result of [`Action::Resolve`]. Send one event per resolved address.
     Resolved { ip: NodeIp, bus_port: u16 },
     /// A complete message has arrived, as returned by [`Deframer`](crate::wire::Deframer).
     Packet { link: LinkId, frame: &'a [u8] },
-    /// The state of replication. Send it before each tick, and at each change of the offset while
-    /// [`Machine::wants_polling`](super::Machine::wants_polling) returns true.
+    /// Reports the server's replication state. Send it before each tick. While
+    /// [`Machine::wants_polling`](super::Machine::wants_polling) returns true, also send it whenever the offset
+    /// changes.
     Replication(ReplicationStatus),
     /// The response to [`Action::PauseWrites`]: all running writes have finished, and `repl_offset` is final.
     WritesPaused { repl_offset: u64 },
@@ -99,17 +101,17 @@ pub struct ReplicationStatus {
     pub is_starting: bool,
     /// On a master: the files loaded at startup were empty, or predate its last writes.
     pub may_lack_data: bool,
-    /// On a master that may lack data: the node that it replaced in a fast failover less than a node timeout earlier,
-    /// and the offset of that failover.
+    /// On a master that may lack data: the previous master and the replication offset at which it was replaced. Set
+    /// only for a failover that followed a process exit and happened less than a node timeout earlier.
     pub predecessor: Option<(NodeId, u64)>,
     /// On a master: the previous process shut down cleanly, and no node in the shard persists data.
     pub is_stopped_cache: bool,
     /// `appendfsync always`.
     pub syncs_each_write: bool,
     pub provenance: DatasetOrigin,
-    /// On a replica: when its link broke, writes had arrived that it has not applied.
+    /// On a replica: some received writes were still unapplied when the replication link broke.
     pub has_unapplied_writes: bool,
-    /// On a replica: its link last ended with a clean shutdown of its master.
+    /// On a replica: the most recent disconnect was caused by a clean shutdown of the master.
     pub master_has_shut_down: bool,
     /// On a replica: a write from the master is being received or applied.
     pub is_applying: bool,
@@ -142,7 +144,7 @@ pub enum DatasetOrigin {
     Master { until_ms: i64 },
 }
 
-/// The link of a replica to its master.
+/// The state of a replica's replication link to its master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MasterLink {
     /// This node has never synchronized with its current master, or is a master itself.
@@ -165,12 +167,12 @@ pub enum LogLevel {
     Warning,
 }
 
-/// A task for the caller, who must carry out the actions in the given order.
+/// An output of the state machine. The caller must execute actions in the order given.
 ///
 /// **Invariant:** the actions of one call begin with [`SaveConfig`](Action::SaveConfig), so that a vote or a new epoch
-/// is on disk before it is sent. Changes of the role follow, then [`RoutingChanged`](Action::RoutingChanged), then
-/// [`ResumeWrites`](Action::ResumeWrites), then messages. Clients can run commands between two actions, and a write that
-/// a replaced master accepts is lost.
+/// is on disk before it is sent. Role changes follow, then [`RoutingChanged`](Action::RoutingChanged), then
+/// [`ResumeWrites`](Action::ResumeWrites), then messages. The order matters because clients can run commands between
+/// two actions: if a replaced master resumed writes first, it could accept a write that is then lost.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Action {
     /// Write [`Machine::nodes_conf`](super::Machine::nodes_conf) to disk. With `fsync`, this must be complete before
@@ -178,7 +180,7 @@ pub enum Action {
     SaveConfig {
         fsync: bool,
     },
-    /// Replicate from this node. If this is already the master, it has a new address.
+    /// Replicate from `node`. Also emitted when the current master's address changes.
     ReplicateFrom {
         /// The new master is in the same shard as the previous master, which may have been this node.
         is_successor: bool,
@@ -191,10 +193,10 @@ pub enum Action {
     /// Like [`Action::BecomeMaster`], but the dataset may be as outdated as nodes.conf, so a replica with more data may
     /// take over.
     ResumeAsMaster,
-    /// Delete all keys, because CLUSTER RESET was called on a replica.
+    /// Delete all keys, because this replica has left its shard (CLUSTER RESET or CLUSTER REPLICATE NO ONE).
     FlushData,
-    /// Pause writes for a manual failover until [`Action::ResumeWrites`], or until the given time of the steady clock.
-    /// Answer with [`Event::WritesPaused`] when all running writes have ended.
+    /// Pause writes for a manual failover until [`Action::ResumeWrites`], or until the monotonic clock reaches
+    /// `until_ms`. Respond with [`Event::WritesPaused`] once all running writes have finished.
     PauseWrites {
         until_ms: i64,
     },
@@ -243,7 +245,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// The phase of messages and log lines.
+    /// The sort key of the actions that run last, such as sending messages and logging.
     pub(crate) const LAST_PHASE: u8 = 5;
 
     /// Returns the sort key that orders the actions of one call.

@@ -7,12 +7,12 @@ use crate::wire::Heartbeat;
 
 /// A failure report is valid for this many node timeouts.
 const REPORT_VALIDITY: i64 = 2;
-/// FAIL is removed from a master that is reachable and still owns slots after this many node timeouts.
+/// How long a master with slots keeps its FAIL flag even if it is reachable again, in node timeouts.
 const FAIL_UNDO: i64 = 2;
 /// The minimum interval between announcements of new PFAIL nodes to the masters.
 const PFAIL_ANNOUNCEMENT_INTERVAL_MS: i64 = 1000;
-/// Scales the announcement interval with the number of masters. Otherwise, on overloaded hosts, announcements would
-/// delay replies to pings and trigger further announcements.
+/// The announcement interval is at least this long per master. Without this scaling, announcements on overloaded hosts
+/// would delay replies to pings and so trigger further announcements.
 const PFAIL_ANNOUNCEMENT_MS_PER_MASTER: i64 = 200;
 
 impl Machine {
@@ -20,8 +20,8 @@ impl Machine {
         self.state.size / 2 + 1
     }
 
-    /// Whether a node's failure reports count toward the FAIL quorum. Only masters with slots count, or all masters if
-    /// none has slots.
+    /// Whether a node's failure reports count toward the FAIL quorum. Normally only masters with slots count. If no
+    /// master has slots, all masters count.
     pub(super) fn reports_failures(&self, idx: NodeIdx) -> bool {
         self.nodes[idx].is_voter() || (self.state.size == 0 && self.nodes[idx].is_master())
     }
@@ -104,7 +104,8 @@ impl Machine {
         self.set_failed(cx, failing);
     }
 
-    /// Removes the FAIL flag of a node that replies again, if it has no slots or was not replaced for some time.
+    /// Clears the FAIL flag of a node that is reachable again. For a master with slots, this normally waits `FAIL_UNDO`
+    /// node timeouts, to give a replica time to take over.
     pub(super) fn clear_failure_if_due(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let label = self.label(idx);
         let node = &self.nodes[idx];
@@ -134,9 +135,9 @@ impl Machine {
         node.starting_since_ms.filter(|_| node.is_voter() && self.answered_links(idx).next().is_none())
     }
 
-    /// Flags an unresponsive node as PFAIL. For a master with replicas, this is deferred while this node has promised
-    /// not to vote for those replicas. An earlier FAIL flag would only lengthen the outage, because it stops all shards
-    /// until the election is over.
+    /// Flags an unresponsive node as PFAIL. For a master with replicas, this is deferred until the master's lease (this
+    /// node's promise not to vote for those replicas) expires. Flagging it sooner would only lengthen the outage,
+    /// because a FAIL flag stops all shards until the election is over.
     pub(super) fn mark_pfail(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let delays_election =
             !self.nodes[idx].replicas.is_empty() && self.obligations.has_promised(cx.steady_ms, idx);
@@ -148,8 +149,8 @@ impl Machine {
         self.todo.update_state = true;
         self.todo.routing = true;
         log(cx, LogLevel::Debug, format!("*** NODE {} possibly failing", self.nodes[idx].id));
-        // Enough reports from other masters may have arrived already. Redis checks here only if there is a single
-        // master.
+        // Check the quorum now, because enough reports from other masters may already have arrived. Redis does this
+        // only in a cluster with a single master.
         self.fail_if_quorum(cx, idx);
         self.pfail_announcement_pending |= self.me().is_voter();
     }

@@ -1,7 +1,8 @@
 //! Exchanges the nodes' [client-facing addresses](ClientFacingInfo).
 //!
-//! Redis 8 would misread the IPv4 extension as its internal secret, and a node can restart with different server
-//! software. These extensions are therefore sent only on links whose peer has identified itself as Valkey or Balas.
+//! The addresses travel in heartbeat extensions. Redis 8 would misread the IPv4 extension as its internal secret, so
+//! the extensions are sent only to peers that have identified themselves as Valkey or Balas. This is tracked per link,
+//! because a node can restart with different server software.
 
 use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine};
@@ -14,7 +15,8 @@ impl Machine {
     pub(super) fn note_valkey_extensions(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
         let Some(entry) = self.links.get_mut(link) else { return };
         let was_known = std::mem::replace(&mut entry.has_valkey_extensions, header.has_valkey_extensions());
-        // The first ping was sent without these extensions, so the peer has cleared the values.
+        // Send the extensions right away. The first ping on this link omitted them, which made the peer clear its
+        // stored values.
         if !was_known && !link.is_incoming() && !self.extensions_for_clients(link).is_empty() {
             self.send_heartbeat(cx, link, Heartbeat::Pong);
         }

@@ -1,10 +1,10 @@
-//! Keys in slots that a master does not own when it starts or is promoted.
+//! Handles keys that a master finds, at startup or after a promotion, in slots that it does not own.
 //!
 //! Such keys are usually stale. However, this node's view of the cluster can also be outdated: the node may actually
 //! own the slot, or have missed the start of an import.
 //!
-//! **Invariant:** a slot counts as [lost](super::lost_slots) only after a reply in which its owner claims it, and does not
-//! report a migration to this shard.
+//! **Invariant:** a slot is marked as [lost](super::lost_slots), which schedules its keys for deletion, only after the
+//! owner sends a reply that claims the slot and reports no migration to this shard.
 
 use super::node::NodeIdx;
 use super::{Cx, Machine, notice};
@@ -57,8 +57,8 @@ impl Machine {
         self.todo.open_slots = true;
     }
 
-    /// Whether this is a master that should have no keys in `slot`: the slot is not owned by it, being migrated, or
-    /// awaiting key deletion.
+    /// Whether this node is a master that should have no keys in `slot`: it does not own the slot, is not migrating it
+    /// in or out, and has not already scheduled its keys for deletion.
     fn expects_no_keys(&self, slot: Slot) -> bool {
         self.me().is_master()
             && self.slots.owner(slot) != Some(self.me)

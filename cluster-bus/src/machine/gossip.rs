@@ -48,7 +48,8 @@ impl Machine {
 
     fn gossip_about(&self, node: &Node) -> Gossip {
         let (port, second_port) = self.ports_for_wire(node.address.tcp_port, node.address.tls_port);
-        // A former master uses these times to work out how long its successor served.
+        // If the node has been unreachable since before this process started, report the saved time at which contact
+        // was lost. A former master uses that time to work out how long its successor served.
         let missed_ms = node.missed_before_ms.filter(|_| !node.seen_alive);
         Gossip {
             node: node.id,
@@ -62,7 +63,7 @@ impl Machine {
         }
     }
 
-    /// Processes the gossip of a known node.
+    /// Processes the gossip entries received from a known node.
     pub(super) fn process_gossip(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, entries: &[Gossip]) {
         for entry in entries {
             match self.nodes.find(&entry.node) {
@@ -104,7 +105,7 @@ impl Machine {
         }
     }
 
-    /// Uses the time at which another node received a pong, so that this node need not send a ping.
+    /// Adopts a newer pong time from a gossip entry, which saves this node a ping.
     fn use_gossiped_pong_time(&mut self, cx: &Cx<'_>, idx: NodeIdx, entry: &Gossip) {
         let pong_ms = i64::from(entry.pong_received_s) * 1000;
         let believable = pong_ms <= cx.now_ms + CLOCK_TOLERANCE_MS;
@@ -135,8 +136,8 @@ impl Machine {
         if flags.any(NodeFlags::FAIL) {
             node.fail_ms = cx.now_ms;
         }
-        // A failing node may never report its capabilities, so assume that it supports re-election. This is safe,
-        // because it cannot vote for this node without also reporting them.
+        // A failing node may never report its capabilities, so assume that it supports the re-election of masters. This
+        // is safe, because any vote from that node also reports its real capabilities.
         node.abilities.knows_reelection = flags.any(NodeFlags::FAILING);
         log(cx, LogLevel::Debug, format!("Learned of node {} at {}", entry.node, address.ip));
         self.nodes.add(node);

@@ -14,7 +14,7 @@ use super::{Cx, LinkId, Machine, MasterLink, notice};
 use crate::flags::NodeFlags;
 use crate::wire::ShortMessage;
 
-/// A replica that needs longer than this to reach the offset of its master does not take over.
+/// How long a handover request is valid. A replica that takes longer to reach its master's offset does not take over.
 const REQUEST_VALID_MS: i64 = 10_000;
 /// The interval between requests. They are repeated because a replica that has just started may not be ready to act.
 const REQUEST_INTERVAL_MS: i64 = 100;
@@ -28,7 +28,7 @@ pub enum HandoverProgress {
     Waiting,
     /// A replica is taking over. This is limited by the manual failover timeout, five seconds by default.
     Running,
-    /// This node has no slots, and imports none.
+    /// Nothing is left to hand over: this node neither owns nor imports any slots.
     Done,
     /// No replica can take over, or an attempt has failed.
     Impossible,

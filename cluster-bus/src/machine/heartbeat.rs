@@ -37,7 +37,8 @@ impl Machine {
         let Some(sender) = sender else { return };
         self.copy_no_failover(sender, header);
         if !link.is_incoming() && self.nodes[sender].is_voter() && self.answered_link_to(sender).is_none() {
-            // The link is new, so the voter may have missed earlier requests.
+            // This master has just become reachable and may have missed an earlier vote request or MFSTART, so repeat
+            // them.
             self.retry_election(cx);
             self.repeat_rescue(cx, sender);
         }
@@ -72,8 +73,8 @@ impl Machine {
     /// connections, so an old message can arrive after newer ones.
     fn is_from_before_election(&self, sender: NodeIdx, header: &Header<'_>) -> bool {
         let node = &self.nodes[sender];
-        // A message from a candidate already carries the election's epoch, but still names the master that it later
-        // replaced.
+        // The epoch alone does not reveal a message sent during the election, because a candidate already uses the
+        // election's epoch. Such a message still names the sender's former master, so check for that too.
         let named_master = header.master.and_then(|id| self.nodes.find(&id)).map(|idx| &self.nodes[idx]);
         let names_predecessor = node.is_voter()
             && header.config_epoch < node.config_epoch

@@ -1,16 +1,17 @@
 //! Idle links: a third connection between two masters, which stays silent after one PING and PONG.
 //!
-//! When a process dies, the kernel resets any of its connections that have unread data, and lease traffic keeps both
-//! regular links busy. An idle link always closes with a FIN, which is [evidence of the exit](super::process_end). The
-//! master with the smaller ID opens it.
+//! A connection that closes with a FIN is [evidence that the peer's process has exited](super::process_end). However,
+//! when a process dies, the kernel resets any of its connections that have unread data, and both regular links are
+//! usually busy. An idle link has no unread data, so it always closes with a FIN. The master with the smaller ID opens
+//! the link.
 
 use super::node::NodeIdx;
 use super::{Action, Cx, LinkId, Machine};
 use crate::wire::{Header, Heartbeat};
 use std::ops::RangeInclusive;
 
-/// The numbers of masters for which idle links are used. Failover needs at least three. Above 16, a quorum is likely to
-/// see a FIN even without the extra connections.
+/// Idle links are used only if the number of masters is in this range. Failover needs at least three masters. With more
+/// than 16, a quorum is likely to see a FIN even without the extra connections.
 const MASTERS: RangeInclusive<usize> = 3..=16;
 
 impl Machine {

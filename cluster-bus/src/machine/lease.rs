@@ -1,4 +1,7 @@
-//! The lease: a master accepts writes only while no replica can be elected in its place.
+//! Leases, which ensure that a master accepts writes only while no replica can be elected in its place.
+//!
+//! A master periodically requests a lease from each *voter* (a master with slots). The reply, a *grant*, carries the
+//! voter's *promise* not to vote for that master's replicas for a given time.
 //!
 //! ```text
 //!  master M                                 voter V
@@ -13,11 +16,12 @@
 //! needs the votes of a majority. So at least one voter belongs to both majorities, and it votes only after M has
 //! stopped accepting writes.
 //!
-//! A promise lasts slightly longer than the node timeout, so M keeps serving for about one node timeout whatever
-//! happens to other nodes, as in Redis. All times are monotonic ([`Cx::steady_ms`]).
+//! A promise lasts slightly longer than the node timeout. As in Redis, M therefore keeps serving for about one node
+//! timeout after losing contact with the other nodes. All times are monotonic ([`Cx::steady_ms`]).
 //!
-//! Requests and grants use the link that M opened. If no grant arrives, they are sent on both links. Nodes send Pub/Sub
-//! messages only on their outgoing links, so each link has one direction that is free of that traffic.
+//! Requests and grants normally use the link that M opened. If no grant arrives, M sends its requests on both links.
+//! This bypasses a Pub/Sub backlog: nodes publish only on their outgoing links, so each link has one direction that is
+//! free of Pub/Sub traffic.
 //!
 //! * CLUSTER FAILOVER FORCE and TAKEOVER do not wait for promises, as in Redis.
 //! * Redis masters grant no leases. They count as supporting M unless M considers them failing.
@@ -40,10 +44,11 @@ const REQUESTS_PER_PROMISE: i64 = 5;
 /// second, unless the interval is clamped.
 const INTERVAL_PER_VOTER_MS: i64 = 33;
 const MIN_INTERVAL_MS: i64 = 200;
-/// The offset between requests to consecutive voters: one tick.
+/// The delay between requests to consecutive voters: one tick.
 const STAGGER_MS: i64 = 100;
-/// Requests use both links once no grant has arrived for the node timeout divided by this value. Using both immediately
-/// would leave unread data on both while a large process exits, and the kernel would reset both.
+/// Requests use both links once no grant has arrived for the node timeout divided by this value. The delay matters when
+/// a large peer process is slow to exit: with unread requests on both links, its kernel would reset both, instead of
+/// sending the FIN that signals the exit.
 const BOTH_LINKS_AFTER: i64 = 4;
 
 /// The lease that one peer has granted this node. Times are monotonic; `None` means never.
@@ -128,7 +133,8 @@ impl Machine {
     /// Recomputes the time until which this master has the support of a majority, and may accept writes.
     pub(super) fn update_lease(&mut self) {
         self.todo.lease = false;
-        // A master without slots needs no new lease. It may accept writes until the server uses the new routing table.
+        // A master without slots needs no new lease. Keep the old deadline, because the server may accept writes until
+        // it switches to the new routing table.
         if !self.me().is_voter() {
             return;
         }
@@ -166,15 +172,17 @@ impl Machine {
         self.todo.lease = true;
     }
 
-    /// Sends the lease requests that are due, even if no lease is needed yet, because a third master can join at any
-    /// time. A master that is loading its data sends none, so that a replica can replace it meanwhile.
+    /// Sends the lease requests that are due. This happens even with fewer than three masters, because a third can join
+    /// at any time. A master that is loading its data sends no requests, so that a replica can replace it in the
+    /// meantime.
     pub(super) fn renew_lease(&mut self, cx: &mut Cx<'_>) {
         self.update_lease();
         if !self.config.grants_leases() || !self.me().is_voter() || self.replication.is_starting {
             return;
         }
         let has_ended = self.writes_until_ms <= cx.steady_ms;
-        // In a larger cluster, asking every master on every tick would delay the grants and cause still more requests.
+        // Once the lease has expired, ask every voter on every tick, but only in a small cluster. In a large one, the
+        // extra load would delay the grants and cause still more requests.
         let asks_all = has_ended && self.lease_interval_ms() <= MIN_INTERVAL_MS;
         for idx in self.nodes.indices() {
             let node = &self.nodes[idx];

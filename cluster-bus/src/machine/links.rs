@@ -1,7 +1,8 @@
 //! The connections to other nodes.
 //!
-//! A link is *direct* if both ends see the same addresses. A direct link that is replaced is *retired*: it stays open,
-//! unused, for one node timeout. Closing it immediately could [cost a master its lease](super::closed_links).
+//! A link is *direct* if both ends see the same socket addresses. When a direct link is replaced, it is *retired*: it
+//! stays open, unused, for one node timeout. If it were closed immediately, the peer could mistake that for a process
+//! exit, which can [force a master to stop accepting writes](super::closed_links).
 
 use super::node::NodeIdx;
 use super::{Action, Cx, LinkId, LogLevel, Machine, log};
@@ -35,13 +36,13 @@ pub(crate) struct Link {
     pub is_retired: bool,
     /// The number of pings without a reply.
     pings_pending: u32,
-    /// The number of PONGs so far. It wraps around.
+    /// The number of PONGs received on this link. Wraps on overflow.
     pongs: u32,
     /// The number of PONGs still needed to confirm that the peer has received all Pub/Sub messages.
     pongs_until_drained: u32,
     /// The run ID of the process on the other side, if it sends one.
     pub peer_run: Option<u64>,
-    /// The other side is Valkey or Balas, see [`Header::has_valkey_extensions`].
+    /// Whether the peer runs Valkey or Balas. See [`Header::has_valkey_extensions`].
     pub has_valkey_extensions: bool,
     /// On a link to a replica: the last offset that this master announced.
     pub announced_offset: Option<u64>,
@@ -104,7 +105,7 @@ impl Links {
         self.by_id.get_mut(&link)
     }
 
-    /// Returns all links, in a fixed order.
+    /// Returns all link IDs, sorted so that the order is deterministic.
     pub(super) fn ids(&self) -> Vec<LinkId> {
         let mut ids = Vec::from_iter(self.by_id.keys().copied());
         ids.sort();
@@ -183,7 +184,7 @@ impl Machine {
         self.answered_links(entry.node?).filter(|other| *other != link).find(has_same_run)
     }
 
-    /// Returns this node's replicas that run Balas, and therefore support short messages.
+    /// Returns this node's replicas that run Balas, and therefore understand `ShortMessage`.
     pub(super) fn balas_replicas(&self) -> impl Iterator<Item = NodeIdx> {
         let understands =
             |idx: &NodeIdx| self.nodes[*idx].abilities.is_balas && !self.config.speaks_like_redis;
@@ -197,7 +198,8 @@ impl Machine {
         entry.peer_endpoints = header.balas.and_then(|fields| fields.endpoints);
         let (Some(idx), None) = (entry.node, entry.answered_ms) else { return };
         entry.answered_ms = Some(cx.steady_ms);
-        // The peer may have been reset, and lost the in-sync set that it stored.
+        // Forget which in-sync set the peer has stored, so that the set is sent again: the peer may have been reset
+        // while it was disconnected.
         self.nodes[idx].in_sync.stored = None;
         // If the other link leads to an earlier process of the peer, replace it so that its stale messages are ignored.
         let twin = self.twin_of(link);
@@ -242,7 +244,7 @@ impl Machine {
         self.stats.links_buffer_limit_exceeded += 1;
         let outgoing_to = entry.node.filter(|idx| self.nodes[*idx].link == Some(link));
         self.link_aborted(cx, link);
-        // As in Redis, the new link does not wait for the next tick.
+        // Reconnect immediately instead of waiting for the next tick, as Redis does.
         if let Some(idx) = outgoing_to {
             self.connect(cx, idx);
         }
@@ -261,7 +263,7 @@ impl Machine {
         }
     }
 
-    /// Makes room for a new link: retires this one if it is direct, and closes it otherwise.
+    /// Takes `link` out of use so that a new link can replace it. A direct link is retired, and any other is closed.
     pub(super) fn replace_link(&mut self, cx: &mut Cx<'_>, link: LinkId) {
         let Some(entry) = self.links.get_mut(link).filter(|entry| entry.is_direct()) else {
             return self.close_link(cx, link);
@@ -278,9 +280,9 @@ impl Machine {
         }
     }
 
-    /// Closes expired retired links, and retired incoming links whose replacement has closed. The replacement may have
-    /// been meant for the previous node at this address. In that case the peer still uses the retired link, and must be
-    /// made to reconnect.
+    /// Closes the retired links that have expired. A retired incoming link is closed early if its replacement has
+    /// closed: the peer may have opened the replacement to reach a node that previously had this address. In that case,
+    /// the peer is still using the retired link and must be forced to reconnect.
     pub(super) fn close_retired_links(&mut self, cx: &mut Cx<'_>) {
         let Links { by_id, retired, .. } = &mut self.links;
         let nodes = &self.nodes;
@@ -291,7 +293,8 @@ impl Machine {
         let due: Vec<_> = retired.extract_if(.., is_due).collect();
         for (link, _) in due {
             let Some(idx) = self.links.get(link).and_then(|entry| entry.node) else { continue };
-            // A peer that has replied on the replacement link no longer uses this one.
+            // Record the close only if the peer could mistake it for a process exit. A peer that has replied on the
+            // replacement link no longer uses the retired link.
             if !self.answered_links(idx).any(|next| next.is_incoming() == link.is_incoming()) {
                 self.note_close(cx, link);
             }

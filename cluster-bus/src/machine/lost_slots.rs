@@ -1,8 +1,9 @@
 //! Decides when a master deletes the keys in slots that it has lost.
 //!
-//! A replaced master learns of the failover one slot claim at a time. If its successor has since migrated some slots,
-//! no single claim covers them all, so the node briefly appears to remain a master. Once it becomes a replica, it needs
-//! all its keys, because it can be elected.
+//! A replaced master learns of the failover one slot claim at a time. If its successor has since migrated some slots
+//! away, no single claim covers all of the old master's slots, so it briefly believes that it is still a master. It
+//! must not delete keys in that state: it is about to become a replica, and needs all its keys in case it is elected
+//! again.
 //!
 //! **Invariant:** a master that may have been replaced deletes no keys until the other masters have confirmed its role.
 
@@ -12,15 +13,15 @@ use super::{Action, Cx, Machine};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
-/// How long a master waits for further slot claims before deleting the keys, if no new lease confirms its role. This
-/// fallback is needed because Redis masters grant no leases.
+/// How long a master waits for further slot claims before deleting the keys. The wait is skipped if a quorum confirms
+/// its role by granting new leases (promises not to replace it), which Redis masters never do.
 const CLAIMS_MS: i64 = 2000;
 
 /// The slots that this master has lost, and whose keys it still has.
 #[derive(Default)]
 pub(super) struct LostSlots {
     pub slots: SlotSet,
-    /// Slots with [foreign keys](super::foreign_keys) whose owners have not replied yet.
+    /// Slots that [unexpectedly contain keys](super::foreign_keys), and whose owners have not yet confirmed ownership.
     pub unconfirmed: SlotSet,
     /// When a slot was most recently lost, in monotonic time.
     since_ms: i64,
@@ -37,7 +38,8 @@ impl LostSlots {
 }
 
 impl Machine {
-    /// Deletes the keys in slots that `claimer` has taken from this master, now or later.
+    /// Deletes the keys in slots that `claimer` has taken from this master. The deletion is deferred if this master may
+    /// have been replaced.
     pub(super) fn give_up_keys(&mut self, cx: &mut Cx<'_>, claimer: NodeIdx, slots: Vec<Slot>) {
         let may_be_replaced = self.nodes[claimer].shard == self.me().shard
             || self.state.is_restarted_master
@@ -62,8 +64,8 @@ impl Machine {
         }
     }
 
-    /// Runs the deferred deletions that are due. This happens at the end of every call, and therefore before any
-    /// imported key arrives.
+    /// Runs the deferred deletions that are due. This happens at the end of every call into the state machine, so a
+    /// slot's old keys are deleted before an import can add new ones.
     pub(super) fn advance_lost_slots(&mut self, cx: &mut Cx<'_>) {
         if self.lost.slots.is_empty() {
             return;
@@ -77,7 +79,8 @@ impl Machine {
         };
         let foreign = Vec::from_iter(lost.iter().filter(is_foreign));
         if self.me().is_replica() {
-            // A sync removes these keys. If this node is promoted first, it deletes them then.
+            // A replica keeps these keys until a sync removes them. Remember the slots, so that the keys are still
+            // deleted if this node is promoted first.
             return self.transfers.discarded.extend(foreign.into_iter().filter(|_| self.follows_successor));
         }
         let is_confirmed = self.has_kept_role(cx);

@@ -1,4 +1,4 @@
-//! Manual failover: a replica replaces its running master, and no write is lost.
+//! Manual failover: a replica replaces its running master without losing any writes.
 //!
 //! ```text
 //!  replica                         master
@@ -124,7 +124,7 @@ impl Machine {
     fn begin_manual_failover(&mut self, cx: &mut Cx<'_>) {
         self.reset_manual_failover(cx);
         self.manual.ends_ms = Some(cx.now_ms + self.config.manual_failover_timeout_ms);
-        // An earlier election must not delay this one.
+        // Discard any earlier election, so that its retry delay does not hold up this failover.
         self.election.forget();
         // Announce this replica's role first. A node that has just met it may not know its master yet, and would ignore
         // its vote request.
@@ -137,7 +137,8 @@ impl Machine {
         self.send_mf_start(cx, master);
     }
 
-    /// Resends MFSTART to a master that has lost data. The first request may have gone to its previous process.
+    /// Resends an unanswered MFSTART to a master that has lost data. The first request may have been sent before the
+    /// master restarted.
     pub(super) fn repeat_rescue(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         let is_unanswered =
             self.manual.is_active() && !self.manual.can_start && self.manual.master_offset.is_none();
@@ -183,7 +184,7 @@ impl Machine {
         }
     }
 
-    /// MFSTART: a replica of this master begins a manual failover.
+    /// Handles MFSTART, with which a replica asks this master to begin a manual failover.
     pub(super) fn process_mf_start(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         if self.nodes[sender].master != Some(self.me)
             || !self.me().is_master()
@@ -193,7 +194,8 @@ impl Machine {
         {
             return;
         }
-        // Writes stay paused if another manual failover is under way.
+        // Reset the state directly instead of calling `reset_manual_failover`, so that writes stay paused if another
+        // manual failover was in progress.
         self.manual = ManualFailover::default();
         self.manual.ends_ms = Some(cx.now_ms + self.config.manual_failover_timeout_ms);
         self.manual.replica = Some(sender);
@@ -205,7 +207,7 @@ impl Machine {
         notice(cx, format!("Manual failover requested by replica {}.", self.label(sender)));
     }
 
-    /// On the master: all writes have ended, so the offset can be sent to the replica.
+    /// On the master: sends the final offset to the replica, now that all running writes have finished.
     pub(super) fn writes_paused(&mut self, cx: &mut Cx<'_>, repl_offset: u64) {
         let Some(replica) = self.manual.replica.filter(|_| self.manual.is_active()) else { return };
         if self.manual.is_rescue && self.replication.has_written && self.is_synchronous() {

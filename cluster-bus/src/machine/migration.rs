@@ -4,8 +4,8 @@ use super::node::{Node, NodeIdx};
 use super::{Cx, Machine, MasterLink, notice};
 use crate::flags::NodeFlags;
 
-/// A replica migrates only after a master has had no replicas for this time. After a failover, replicas need time to
-/// announce their new master.
+/// How long a master must be orphaned before a replica migrates to it. The delay gives replicas time to announce their
+/// new master after a failover.
 const ORPHANED_MS: i64 = 5000;
 
 /// A summary of how working replicas are distributed across the masters.
@@ -31,8 +31,8 @@ impl Machine {
         self.useful_replicas(master).filter(|idx| !self.nodes[*idx].is_failed()).count()
     }
 
-    /// Whether the shard has enough working replicas without this one. In a synchronous shard, they must be in the
-    /// in-sync set.
+    /// Whether the shard has enough working replicas without this node. In a synchronous shard, only replicas in the
+    /// in-sync set count.
     fn can_be_spared(&self, master: NodeIdx) -> bool {
         let stays = |idx: &NodeIdx| {
             *idx != self.me
@@ -61,11 +61,11 @@ impl Machine {
         counts
     }
 
-    /// Moves this replica to an orphaned master, if it has the smallest ID among the replicas of the masters with the
-    /// most replicas. This ensures that only one replica moves.
+    /// Moves this replica to an orphaned master if it is the designated one to move. The candidates are the replicas of
+    /// the masters that have `most` working replicas. The smallest ID wins, so that only one replica moves.
     pub(super) fn migrate_if_needed(&mut self, cx: &mut Cx<'_>, most: usize) {
         let Some(my_master) = self.me().master.filter(|_| self.state.ok) else { return };
-        // If the master is unhealthy, this replica may be the only node with the latest writes.
+        // Do not leave an unhealthy master: this replica may be the only node with the latest writes.
         if !self.is_master_healthy(my_master) {
             return;
         }
@@ -102,7 +102,7 @@ impl Machine {
         }
     }
 
-    /// Whether this replica is connected to its master, which has answered the last ping.
+    /// Whether the replication link is up, and the master has answered the last ping and is not flagged as failing.
     fn is_master_healthy(&self, master: NodeIdx) -> bool {
         let node = &self.nodes[master];
         let is_connected = matches!(self.replication.master_link, MasterLink::Up { .. });

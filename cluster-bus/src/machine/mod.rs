@@ -115,7 +115,7 @@ pub struct Machine {
     handover: Handover,
     discovery: Discovery,
     challenges: Vec<duplicates::DuplicateIdCheck>,
-    /// Another process has the ID of this node, so this one takes no part in the cluster.
+    /// Another process is running with this node's ID, so the local process stays out of the cluster.
     is_duplicate: bool,
     master_open_slots: MasterOpenSlots,
     transfers: Transfers,
@@ -138,7 +138,7 @@ pub struct Machine {
     last_sample_ms: i64,
     /// The number of nodes in PFAIL at the last tick.
     pfail_nodes: usize,
-    /// When the masters were last informed about new nodes in PFAIL, see [`announce_pfail`](Machine::announce_pfail).
+    /// When new PFAIL nodes were last announced to the masters. See [`announce_pfail`](Machine::announce_pfail).
     last_pfail_announcement_ms: i64,
     pfail_announcement_pending: bool,
     /// The monotonic time until which this master may accept writes.
@@ -148,7 +148,7 @@ pub struct Machine {
     todo: DeferredTasks,
 }
 
-/// Tasks for the end of the current call, so that repeated requests for a task are merged.
+/// Tasks deferred to the end of the current call into the state machine, so that repeated requests are coalesced.
 #[derive(Clone, Copy, Default)]
 struct DeferredTasks {
     failover: bool,
@@ -157,7 +157,7 @@ struct DeferredTasks {
     save: bool,
     fsync: bool,
     routing: bool,
-    /// This master's lease expiry must be recomputed.
+    /// `writes_until_ms` must be recomputed.
     lease: bool,
     /// This master's migrating or importing slots, or its replicas, have changed.
     open_slots: bool,
@@ -227,7 +227,8 @@ impl Machine {
 
     /// Runs the deferred tasks in `todo`, and sorts this call's actions, which begin at index `start`.
     fn finish_call(&mut self, cx: &mut Cx<'_>, start: usize) {
-        // One failover or election step can trigger another, but the chain is short.
+        // Loop, because one failover or election step can trigger another. Such chains are short, so four rounds
+        // suffice.
         for _ in 0..4 {
             let todo = std::mem::take(&mut self.todo);
             if todo.manual && self.me().is_replica() {
@@ -288,7 +289,8 @@ impl Machine {
 
     fn set_replication(&mut self, cx: &mut Cx<'_>, facts: ReplicationStatus) {
         self.watch_replication_link(cx, &facts);
-        // A master's startup delay begins when loading ends, even if the node is promoted much later.
+        // Update the cluster state when loading ends, to start the delay before a restarted master may serve. Replicas
+        // do this too, so that a much later promotion does not incur the delay.
         self.todo.update_state |= self.replication.is_starting && !facts.is_starting;
         self.state.has_lacked_data |=
             self.state.is_restarted_master && facts.may_lack_data && !facts.is_starting;
@@ -302,7 +304,7 @@ impl Machine {
         }
         self.note_dataset();
         if before.is_starting && !facts.is_starting {
-            // The other nodes of the shard may be waiting for this offset.
+            // Announce the offset of the loaded data, because other nodes in the shard may be waiting for it.
             self.broadcast_pong(cx, send::PongRecipients::MyShard);
         }
         if self.wants_offsets() {

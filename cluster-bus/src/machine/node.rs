@@ -1,4 +1,4 @@
-//! What this node knows about each node of the cluster.
+//! The node table, which holds the local view of every node in the cluster.
 
 use crate::flags::NodeFlags;
 use crate::for_clients::ClientFacingInfo;
@@ -22,7 +22,8 @@ pub(crate) enum SupportedExtensions {
     /// No heartbeat has arrived yet. All extensions are sent.
     #[default]
     Unknown,
-    /// The node sends no shard ID, like Redis 7.0, which logs a warning for each extension except the host name.
+    /// The node sends no shard ID, so it may be Redis 7.0. That version logs a warning for every extension except the
+    /// host name.
     HostnameOnly,
     /// The node sends its shard ID, like Redis 7.2 and later.
     All,
@@ -74,7 +75,7 @@ pub(crate) struct Node {
     pub replicas: Vec<NodeIdx>,
     /// When the oldest ping without a reply was sent, or 0 if there is none.
     pub ping_sent_ms: i64,
-    /// When a ping without a reply was last sent again.
+    /// When an unanswered ping was last resent.
     pub ping_repeated_ms: i64,
     pub pong_received_ms: i64,
     pub data_received_ms: i64,
@@ -111,7 +112,7 @@ pub(crate) struct Node {
     /// When the peer may have mistaken a [closed link](super::closed_links) for the local process exiting, in monotonic
     /// time.
     pub in_doubt_since_ms: Option<i64>,
-    /// The [idle link](super::idle_links) is one of the links whose closing set `in_doubt_since_ms`.
+    /// Whether the [idle link](super::idle_links) is among the closed links that `in_doubt_since_ms` refers to.
     pub has_closed_idle_link: bool,
     pub idle_link: Option<LinkId>,
     /// A message from the peer has arrived since the local process started.
@@ -293,7 +294,8 @@ impl NodeTable {
 impl Index<NodeIdx> for NodeTable {
     type Output = Node;
 
-    /// **Invariant:** `Machine::delete_node` removes all copies of a node's index together with the node.
+    /// Panics if the node has been removed. Stored indices never dangle, because `Machine::delete_node` removes them
+    /// along with the node.
     fn index(&self, idx: NodeIdx) -> &Node {
         self.slab[usize::from(idx.0)].as_deref().expect("an index outlived its node")
     }

@@ -1,12 +1,12 @@
 //! The outstanding commitments of a *voter* (a master with slots), which determine whether it may vote.
 //!
-//! | obligation | made by | forbids | ends |
+//! | obligation | created by | forbids | ends |
 //! |---|---|---|---|
-//! | promise | granting a [lease](super::lease) | a vote for a replica of that master | with time |
-//! | open vote | a vote | a lease for that master, and a vote for a rival | with the election |
-//! | pledge | a vote | storing an [in-sync set](super::in_sync) of that master | when the result is known |
+//! | promise | granting a master a [lease](super::lease) | voting for its replicas | after a timeout |
+//! | open vote | voting to replace a master | granting it a lease, or voting for a rival | with the election |
+//! | pledge | voting to replace a master | storing its [in-sync sets](super::in_sync) | when the result is known |
 //!
-//! **Invariant:** a master votes once per epoch.
+//! **Invariant:** a master votes at most once per epoch.
 //!
 //! **Invariant:** except in a manual failover, a voter supports one node per shard at a time: the master or one
 //! candidate. A conflicting request is postponed.
@@ -52,7 +52,7 @@ pub(crate) enum OldMasterStatus {
     Stopping,
 }
 
-/// Why a candidate gets no vote.
+/// The reason for denying a vote request.
 pub(crate) struct VoteDenial {
     pub reason: String,
     /// A slot owner whose epoch is greater than the one in the candidate's request.
@@ -170,7 +170,7 @@ impl VoterObligations {
         &self.open
     }
 
-    /// Forgets the votes that `is_over` selects, and returns whether there were any.
+    /// Removes the open votes for which `is_over` returns true. Returns whether any were removed.
     pub(super) fn close_votes(&mut self, is_over: impl Fn(&OpenVote) -> bool) -> bool {
         self.open.extract_if(.., |vote| is_over(vote)).count() > 0
     }
@@ -188,7 +188,8 @@ impl VoterObligations {
         self.postponed.retain(|(other, _)| *other != candidate);
     }
 
-    /// Forgets the request and the vote of a candidate that has given up in this epoch. Returns whether a vote was open.
+    /// Removes the postponed request and the open vote of a candidate that withdrew in `epoch`. Returns whether a vote
+    /// was open.
     pub(super) fn note_withdrawal(&mut self, candidate: NodeIdx, epoch: Epoch) -> bool {
         let is_newer = |request: Message<'_>| request.header.current_epoch > epoch;
         self.postponed
@@ -208,8 +209,8 @@ impl VoterObligations {
         is_new
     }
 
-    /// Lowers a pledge's epoch to `won_in`, because the candidate may have won with the votes for an earlier request.
-    /// Otherwise, no in-sync set would ever reach the pledge's epoch and release the pledge.
+    /// Lowers the epoch of the pledge for `winner` to `won_in`. A candidate can win with the votes from an earlier
+    /// request. Its in-sync sets then carry that earlier epoch, and would never release a pledge with a later one.
     pub(super) fn settle_pledge(&mut self, winner: NodeId, current_epoch: Epoch, won_in: Epoch) {
         for pledge in &mut self.pledges {
             if pledge.candidate == winner && pledge.epoch <= current_epoch {
@@ -218,7 +219,7 @@ impl VoterObligations {
         }
     }
 
-    /// Forgets the pledges that `is_over` selects, and returns whether there were any.
+    /// Removes the pledges for which `is_over` returns true. Returns whether any were removed.
     pub(super) fn end_pledges(&mut self, is_over: impl Fn(&VotePledge) -> bool) -> bool {
         self.pledges.extract_if(.., |pledge| is_over(pledge)).count() > 0
     }

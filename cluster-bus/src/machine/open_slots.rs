@@ -1,7 +1,8 @@
 //! Preserves open slots (those in the MIGRATING or IMPORTING state) across a failover on either side.
 //!
-//! A master sends its open slots to its replicas on every change, and with every heartbeat on its outgoing links to
-//! them. This also updates a replica that was disconnected, and keeps the replication stream compatible with Redis 7.
+//! A master sends its open slots to its replicas whenever the slots change. It also repeats them in every heartbeat on
+//! its outgoing links to the replicas, so that a replica catches up after a disconnect. Using the bus for this keeps
+//! the replication stream compatible with Redis 7.
 //!
 //! Valkey sends CLUSTER SETSLOT in the replication stream instead.
 
@@ -13,7 +14,7 @@ use crate::wire::{Direction, Extension, Heartbeat};
 use protocol::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The open slots of this replica's master, each with the other node of the migration.
+/// The open slots of this replica's master, each with its direction and the node at the other end of the migration.
 pub(crate) type MasterOpenSlots = BTreeMap<Slot, (Direction, NodeId)>;
 
 /// A CLUSTER SETSLOT action. The arguments are unparsed node IDs.
@@ -32,7 +33,7 @@ pub enum ReplicaKinds {
     OnlyBalas,
     /// At least one runs Valkey, and any others run Balas. All can apply CLUSTER SETSLOT.
     WithValkey,
-    /// At least one runs Redis, which rejects CLUSTER SETSLOT, or has not been heard from yet.
+    /// At least one has not been heard from yet, or runs Redis, whose replicas reject CLUSTER SETSLOT.
     WithOthers,
 }
 
@@ -50,7 +51,8 @@ pub(super) struct PendingAnnouncements {
 }
 
 impl Machine {
-    /// Whether the caller should call the machine every few milliseconds, with the replication offset.
+    /// Whether the caller should report the replication offset (`Event::Replication`) every few milliseconds, instead
+    /// of once per tick.
     pub fn wants_polling(&self) -> bool {
         self.wants_offsets() || self.announcements.claims || self.announcements.open_slots
     }
@@ -91,9 +93,9 @@ impl Machine {
         !link.is_incoming() && (node.master == Some(self.me) || me.is_master() && node.shard == me.shard)
     }
 
-    /// Returns the open slots for a heartbeat on `link`. They are sent only on the master's outgoing link, so that they
-    /// arrive in order. A replica that has not been heard from also gets them, because a Balas replica clears any that
-    /// a heartbeat omits.
+    /// Returns the open slots to include in a heartbeat on `link`. Replicas get the list only on the master's outgoing
+    /// link, so that updates arrive in order. The list is also sent to a replica whose server software is still
+    /// unknown, because a Balas replica clears any open slots that a heartbeat omits.
     ///
     /// A reply on an incoming link lists the slots that are migrating to the peer's shard, so that the peer [keeps the
     /// keys in those slots](super::foreign_keys).
@@ -192,7 +194,7 @@ impl Machine {
         self.me().is_replica() && !self.master_open_slots.is_empty()
     }
 
-    /// Returns the open slots that clients see, each with the other node of its migration.
+    /// Returns the open slots to report to clients, each with the node at the other end of its migration.
     pub(super) fn shown_open_slots(&self, wanted: Direction) -> Vec<(Slot, NodeIdx)> {
         if self.me().is_replica() && self.config.shows_open_slots_of_master {
             let open = self.master_open_slots.iter().filter(|(_, (direction, _))| *direction == wanted);
@@ -230,7 +232,7 @@ impl Machine {
         self.slots.inherited.retain(|slot| importing.contains_key(slot));
         let is_given_away = |slot: &Slot| {
             let source = &self.nodes[importing[slot]];
-            // A source that gives away its last slot becomes a replica of the target.
+            // Also handle a source that gave away its last slot, which makes it a replica in this shard.
             let has_joined = source.is_replica() && source.shard == self.me().shard;
             self.slots.is_unclaimed(*slot) && (source.slots.contains(*slot) || has_joined)
         };

@@ -1,12 +1,13 @@
-//! Detects that a master's process has exited, and whether its replica has all of its writes.
+//! Detects that a master's process has exited, and decides whether this replica has all of that master's writes.
 //!
 //! The evidence of an exit is the graceful close (FIN) of a *direct* link, one whose ends see the same addresses; see
-//! [`protocol::link`]. A FIN on any one link counts, because the kernel sends a reset instead on connections that have
-//! unread data. A master that is still running [also sees the close](super::closed_links).
+//! [`protocol::link`]. A FIN on a single link is enough, because the kernel resets any of the other connections that
+//! have unread data. If the evidence is wrong and the master is still running, it [sees the close
+//! too](super::closed_links) and stops accepting writes before it can be replaced.
 //!
 //! **Invariant:** this evidence sets no failure flag, and does not change the cluster state. It lets an up-to-date
-//! replica start its election before the node timeout, and lets other masters vote in that election without waiting for
-//! the old master's lease to expire.
+//! replica start its election before the node timeout. It also lets other masters vote without waiting for the old
+//! master's *lease* (their temporary promise not to replace it) to expire.
 
 use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine, MasterLink, ReplicationStatus, notice};
@@ -17,7 +18,7 @@ use protocol::link::grace_period_ms;
 const CLOSE_SPREADS_MS: i64 = 250;
 /// A replica is assumed to have missed writes if its link broke more than this long before the master exited.
 const BREAK_TOLERANCE_MS: i64 = 300;
-/// If two ticks are further apart than this, the process was stopped in between.
+/// If two ticks are further apart than this, the local process is assumed to have stalled.
 const STALL_MS: i64 = 600;
 /// How long after a stall a replica distrusts the timing of the events that it observes.
 const AFTER_STALL_MS: i64 = 1000;
@@ -73,8 +74,9 @@ impl Machine {
         true
     }
 
-    /// Pings a master that sent its last PONG before it knew this node. That PONG does not show whether the link is
-    /// direct, so a close would not count as evidence.
+    /// Pings a master to learn the socket addresses that it sees, if its last PONG omitted them because it did not know
+    /// this node yet. Without the addresses, the link is not known to be direct, so a close would not count as
+    /// evidence.
     pub(super) fn ask_for_endpoints(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         let lacks_them =
             |link: &LinkId| self.links.get(*link).is_some_and(|link| link.peer_endpoints.is_none());
@@ -92,13 +94,13 @@ impl Machine {
         self.note_close(cx, id);
         self.remove_link(id);
         let Some(link) = link.filter(|link| link.is_direct() && !link.is_retired) else { return };
-        // The close counts only if both sides know that the link is direct. The side that opened the link learns that
-        // last.
+        // The close counts only if both sides know that the link is direct. The side that opened the link is the last
+        // to find out, so a regular incoming link counts only after the master has used it.
         let Some(idx) = link.node.filter(|_| link.is_used_by_master || is_idle || !id.is_incoming()) else {
             return;
         };
         let process = &mut self.nodes[idx].process;
-        // The close from an earlier process can arrive after the restarted one has obtained a lease.
+        // Ignore a close from an earlier process, which can arrive after the restarted master has obtained a lease.
         if process.serving_run.is_some() && process.serving_run != link.peer_run {
             return;
         }
@@ -117,8 +119,8 @@ impl Machine {
         self.nodes[master].process.ended_ms.is_some_and(|ended_ms| cx.now_ms - ended_ms >= CLOSE_SPREADS_MS)
     }
 
-    /// On a master: announces the offset of the acknowledged writes to its replicas, if it has changed. This uses the
-    /// bus, because a lagging replica would not see it in the replication stream.
+    /// On a master: announces the offset of the acknowledged writes to its replicas, if the offset has changed. The
+    /// announcement goes over the bus, because in the replication stream it would reach a lagging replica too late.
     pub(super) fn announce_offset(&mut self, cx: &mut Cx<'_>) {
         if !self.me().is_voter() || self.replication.is_starting {
             return;
@@ -146,7 +148,7 @@ impl Machine {
         }
     }
 
-    /// Notes when the replication link breaks. Requires: `facts` are not stored yet.
+    /// Records when the replication link breaks. Requires: `facts` has not yet been stored in `self.replication`.
     pub(super) fn watch_replication_link(&mut self, cx: &Cx<'_>, facts: &ReplicationStatus) {
         match (self.replication.master_link, facts.master_link) {
             (MasterLink::Up { .. }, MasterLink::Down { .. }) => self.sync.link_lost_ms = Some(cx.now_ms),

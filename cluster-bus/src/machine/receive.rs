@@ -114,14 +114,15 @@ impl Machine {
         }
     }
 
-    /// Whether a message's epochs are plausible. If not, raises the current epoch by a bounded step, and the message
-    /// must be ignored. A node that joins an old cluster still catches up quickly, but one message cannot set the
-    /// maximum epoch, which would make elections impossible.
+    /// Whether a message's epochs are plausible. If they are too far ahead, raises the current epoch by
+    /// `EPOCH_STEP_MAX` and returns false, and the caller must ignore the message. A node that joins an old cluster
+    /// still catches up quickly, but a single message cannot push the epoch to its maximum, which would make elections
+    /// impossible.
     fn accepts_epochs(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, body: &Body<'_>) -> bool {
         let limit = Epoch(self.current_epoch.0.saturating_add(EPOCH_STEP_MAX));
         let updated = if let Body::Update { config_epoch, .. } = body { *config_epoch } else { Epoch(0) };
         let greatest = header.current_epoch.max(header.config_epoch).max(updated);
-        // Epochs from unknown nodes are ignored anyway.
+        // Apply the limit only to cluster members, because epochs from unknown nodes are never adopted.
         let is_member =
             self.nodes.find(&header.sender).is_some_and(|sender| !self.nodes[sender].in_handshake());
         if greatest <= limit || !is_member {
@@ -139,7 +140,7 @@ impl Machine {
         let bound_to = self.links.get(link)?.node;
         match bound_to {
             None => self.bind_incoming(cx, link, sender),
-            // The node has a new ID since CLUSTER RESET HARD, and has kept the connection.
+            // Rebind the link: the peer has changed its ID with CLUSTER RESET HARD, but kept the connection.
             Some(other) if link.is_incoming() && other != sender => {
                 self.nodes[other].inbound = None;
                 self.bind_incoming(cx, link, sender);
@@ -167,7 +168,8 @@ impl Machine {
         if header.config_epoch > node.config_epoch {
             node.config_epoch = header.config_epoch;
             self.todo.save();
-            // The voters may have changed since this node requested votes.
+            // Retry any running election, because the set of voting masters may have changed since this node requested
+            // votes.
             self.retry_election(cx);
         }
         self.current_epoch = self.current_epoch.max(header.current_epoch);
@@ -185,7 +187,7 @@ impl Machine {
         }
     }
 
-    /// UPDATE: another node has a greater configuration epoch for slots that this node claimed.
+    /// Handles UPDATE, which reports that `node` owns `slots` with a newer configuration epoch than this node knew of.
     pub(super) fn process_update(
         &mut self,
         cx: &mut Cx<'_>,
@@ -211,7 +213,7 @@ impl Machine {
         self.apply_slot_claims(cx, idx, config_epoch, slots);
         self.follow_grandmaster(cx);
         self.follow_successor_without_slots(cx, idx);
-        // The UPDATE may be the response to a vote request with an old epoch.
+        // Retry any running election: the UPDATE may mean that a vote request was denied because of an outdated epoch.
         self.retry_election(cx);
     }
 }

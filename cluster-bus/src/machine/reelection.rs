@@ -1,6 +1,9 @@
 //! Re-election: a master runs for election itself if the replica that tried to replace it (the candidate) has
-//! disappeared. The master's new epoch voids the *pledges*: votes for the candidate that still bind the voters. Below,
-//! "set" means an in-sync set.
+//! disappeared.
+//!
+//! Each *voter* (a master with slots) that voted for the candidate holds a *pledge*, which makes it assume that the
+//! candidate may have won. The master's new epoch voids these pledges. Below, a *set* is an in-sync set (the electable
+//! nodes of a synchronous shard), and a *lease* is the voters' time-limited permission to accept writes.
 //!
 //! ```text
 //!  master                                   voters
@@ -13,8 +16,8 @@
 //! **Invariant:** the winner of an election has no effect on data until its first set is stored. It serves no keys,
 //! starts no full sync of an *intact* replica (one that has all acknowledged writes), and marks no node as intact. A
 //! re-elected master can therefore still rely on the acknowledgments that it has received. In an asynchronous shard, a
-//! winner accepts no writes without a lease, and needs a grant from at least one voter that took part in the
-//! re-election.
+//! winner accepts no writes without a lease. That lease requires the consent of at least one voter that took part in
+//! the re-election.
 
 use super::node::{Node, NodeIdx};
 use super::send::PongRecipients;
@@ -22,7 +25,8 @@ use super::vote::MEMBER_VOTE_MS;
 use super::{Cx, Machine};
 use crate::in_sync::VotePledge;
 
-/// Why a master needs a re-election: what it cannot do while voters are pledged to a candidate that has disappeared.
+/// Why a master needs re-election. Each variant names an operation that is blocked while voters hold pledges for a
+/// candidate that has disappeared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ReelectionReason {
     /// The voters refuse to store this master's in-sync sets.
@@ -34,15 +38,15 @@ pub(super) enum ReelectionReason {
     GetLease,
 }
 
-/// Whether a candidate that won unnoticed can be demoted without data loss. Redis and Valkey cannot, because they
-/// accept writes without a lease. The voters also check this, because a restarted master has not heard from the
-/// candidate.
+/// Whether a candidate that won unnoticed can be demoted without data loss. This is false for Redis and Valkey, which
+/// accept writes without a lease. A candidate that has not been heard from passes the check, so the voters repeat it in
+/// case the master has just restarted.
 fn can_step_down(winner: &Node) -> bool {
     winner.abilities.knows_reelection || !winner.seen_alive
 }
 
 impl Machine {
-    /// Returns the newest pledge against a master, if its candidate should have won by now.
+    /// Returns the newest pledge for a candidate to replace `master`, if that candidate should have won by now.
     pub(crate) fn overdue_pledge(&self, cx: &Cx<'_>, master: NodeIdx) -> Option<VotePledge> {
         let node = &self.nodes[master];
         let pledge = self.pledges_against(master, node.config_epoch).max_by_key(|pledge| pledge.epoch)?;
@@ -52,7 +56,8 @@ impl Machine {
         (is_overdue && is_in_office && can_step_down(&self.nodes[candidate])).then_some(*pledge)
     }
 
-    /// Whether this node has voted to re-elect the predecessor of `master`, which can still win with that vote.
+    /// Whether this node has voted to re-elect the predecessor of `master`, recently enough that the predecessor can
+    /// still win.
     pub(crate) fn votes_for_predecessor(&self, cx: &Cx<'_>, master: NodeIdx) -> bool {
         let since_ms = cx.steady_ms - self.config.manual_failover_timeout_ms;
         self.pledges_against(master, self.nodes[master].config_epoch)
@@ -86,8 +91,8 @@ impl Machine {
 
     /// Whether this asynchronous master has all data of its shard, and would accept writes if it had a lease.
     fn lacks_only_a_lease(&self, cx: &Cx<'_>) -> bool {
-        // Another master in this shard is a predecessor that has not stepped down. It may have been re-elected, and still have
-        // its lease, so it may have newer writes.
+        // Assume that any other master in this shard has newer writes. It is a predecessor that has not stepped down,
+        // so it may have been re-elected and still hold its lease.
         let may_have_more = |node: &Node| node.is_master() || node.repl_offset > self.replication.repl_offset;
         self.writes_until_ms <= cx.steady_ms
             && !self.state.is_restarted_master
@@ -96,8 +101,8 @@ impl Machine {
             && self.can_outbid_winner()
     }
 
-    /// Whether this master can take a greater epoch without losing writes: it is not shutting down, and a candidate that has won
-    /// unnoticed cannot have accepted a write, because it needs a lease from the voters.
+    /// Whether this asynchronous master can take a greater epoch without losing writes. It must not be shutting down,
+    /// and all voters must enforce leases, so that a candidate that won unnoticed cannot have accepted any writes.
     fn can_outbid_winner(&self) -> bool {
         let grants_leases = |(idx, node): (NodeIdx, &Node)| {
             idx == self.me || !node.is_voter() || node.abilities.grants_leases

@@ -44,7 +44,7 @@ impl Machine {
                 me = Some(idx);
             }
         }
-        // The parser guarantees that one node is flagged MYSELF.
+        // The fallback is unreachable for a parsed file, because the parser requires a node flagged MYSELF.
         let me = me.unwrap_or_else(|| {
             let id = NodeId::random(cx.rng);
             let shard = ShardId::random(cx.rng);
@@ -137,8 +137,9 @@ impl Machine {
         }
     }
 
-    /// Restores the votes and leases that restrict this node's future votes. To be safe, assumes that the node granted
-    /// leases and cast its unresolved votes just before the restart.
+    /// Restores the commitments that restrict this node's future votes. To be safe, assumes that just before the
+    /// restart, the node cast its unresolved votes and granted every master a lease (a temporary promise not to replace
+    /// it).
     fn restore_obligations(&mut self, cx: &Cx<'_>, conf: &NodesConf) {
         let epoch = conf.last_vote_epoch;
         let until_ms = cx.steady_ms + self.config.auth_timeout_ms();
@@ -156,7 +157,8 @@ impl Machine {
         }
     }
 
-    /// Restores the in-sync sets, and assumes that this node has just given its master a lease.
+    /// Restores the in-sync sets. To be safe, assumes that this node granted its master a lease just before the
+    /// restart.
     fn restore_sets(&mut self, cx: &Cx<'_>, conf: &NodesConf) {
         self.in_sync.sets = conf.in_sync_sets.iter().map(|set| (set.shard, set.clone())).collect();
         self.in_sync.were_leaving.clone_from(&conf.leaving_members);
@@ -166,7 +168,7 @@ impl Machine {
         }
     }
 
-    /// Finds a node, or adds it with an unknown address if it has no line of its own.
+    /// Finds a node, or adds it with an unknown address if nodes.conf mentions it but has no line for it.
     fn find_or_add(&mut self, cx: &mut Cx<'_>, id: &NodeId) -> NodeIdx {
         self.nodes.find(id).unwrap_or_else(|| {
             self.nodes.add(Node::new(*id, ShardId::random(cx.rng), NodeFlags::NOADDR, cx.now_ms))
@@ -249,7 +251,8 @@ impl Machine {
             hostname: node.hostname.clone(),
             human_nodename: node.human_nodename.clone(),
             for_clients: node.for_clients.clone(),
-            // Redis 7.2 does not accept a file in which a replica and its master have different shards.
+            // Write the master's shard ID, because Redis 7.2 rejects a file in which a replica's shard differs from its
+            // master's.
             shard: Some(shard_master.shard),
             flags: node.flags,
             master: node.master.map(|master| self.nodes[master].id),

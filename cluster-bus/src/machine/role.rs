@@ -30,7 +30,7 @@ impl Machine {
         self.todo.save_and_update();
     }
 
-    /// Makes a node a replica, of `master` if that is known.
+    /// Marks a node as a replica, and records its master if `master` is `Some`.
     pub(super) fn set_node_as_replica(&mut self, idx: NodeIdx, master: Option<NodeIdx>) {
         if !self.nodes[idx].is_replica() {
             for slot in self.nodes[idx].slots.iter().collect::<Vec<_>>() {
@@ -124,8 +124,8 @@ impl Machine {
     }
 
     /// Makes this node a replica of `sender` if `sender` has replaced this shard's master, and that master has no
-    /// slots. For a master with slots, the slot claims reveal the failover instead. Slots that the master has just
-    /// imported do not count, because the successor takes them too.
+    /// slots. (If it has slots, the successor's slot claims reveal the failover instead.) A master whose only slots
+    /// were just imported is treated as having none, because the successor inherits the import.
     pub(super) fn follow_successor_without_slots(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
         let Some(old) = self.my_shard_master() else { return };
         let node = &self.nodes[sender];
@@ -197,8 +197,9 @@ impl Machine {
         }
     }
 
-    /// Sets the shard of node `idx`. If that is the local node's master, the local node moves with it, unless the
-    /// master has become a replica: the local data does not belong to the new shard.
+    /// Sets the shard of node `idx`. If `idx` is the local node's master, the local node moves to that shard too. The
+    /// exception is a master that has become a replica, because the local data does not belong to the shard that it
+    /// joined.
     pub(super) fn set_shard(&mut self, idx: NodeIdx, shard: ShardId) {
         if self.nodes[idx].shard != shard {
             self.nodes[idx].shard = shard;

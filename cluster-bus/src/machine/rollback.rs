@@ -8,8 +8,8 @@ use crate::wire::Header;
 use protocol::Slot;
 use protocol::slot_set::{SlotBitmap, bitmap_slots};
 
-/// The amount by which CLUSTER FAILOVER RECOVER raises the epoch, because offline nodes may have held elections that no
-/// running node knows of. It is far below the maximum step that peers accept.
+/// The amount by which CLUSTER FAILOVER RECOVER raises the epoch. It is large, so that the new epoch exceeds those of
+/// any elections known only to offline nodes, but far below the maximum step that peers accept.
 const RECOVERY_EPOCHS: u64 = 1000;
 
 impl Machine {
@@ -28,9 +28,9 @@ impl Machine {
 
     /// Handles a report that this node owns `slots` in `epoch`.
     ///
-    /// If this replica knows of no such epoch, its nodes.conf predates its promotion. It then acts as a master that
-    /// restarted with old data, so that a replica with more data takes over. Otherwise, it and its former master would
-    /// replicate from each other.
+    /// If this node is a replica and `epoch` is newer than both its own and its master's, its nodes.conf predates its
+    /// promotion. It then acts as a master that restarted with old data, so that a replica with more data takes over.
+    /// If it stayed a replica, it and its former master would replicate from each other.
     pub(super) fn resume_forgotten_role(&mut self, cx: &mut Cx<'_>, epoch: Epoch, slots: &SlotBitmap) {
         let is_older = |idx: NodeIdx| self.nodes[idx].config_epoch < epoch;
         let Some(master) = self.me().master.filter(|master| is_older(*master) && is_older(self.me)) else {
@@ -53,7 +53,7 @@ impl Machine {
         cx.out.push(Action::ResumeAsMaster);
         self.current_epoch = self.current_epoch.max(epoch);
         self.me_mut().config_epoch = epoch;
-        // This node may have voted in any of the epochs that it has forgotten.
+        // Do not vote in the forgotten epochs, because this node may already have voted in them.
         self.obligations.abstain_until(self.current_epoch);
         for slot in owned {
             self.unassign(slot);

@@ -1,4 +1,4 @@
-//! Creation and sending of messages.
+//! Builds and sends bus messages.
 
 use super::election::ElectionCause;
 use super::node::{NodeIdx, SupportedExtensions};
@@ -62,7 +62,8 @@ impl Machine {
     }
 
     /// Returns the flags for a heartbeat. PAUSED is set once all writes have finished, and only for the replica that is
-    /// taking over. Another replica could mistake it for approval of a request that this master refused.
+    /// taking over. Any other replica could mistake the flag for approval of its own failover request, which this
+    /// master refused.
     fn heartbeat_flags(&self, peer: Option<NodeIdx>) -> MessageFlags {
         let is_for_successor = peer.is_some() && peer == self.failover_replica();
         MessageFlags { paused: is_for_successor && self.manual.writes_paused(), ..USUAL_FLAGS }
@@ -93,8 +94,9 @@ impl Machine {
         more: Vec<Extension<'static>>,
     ) {
         let Some(entry) = self.links.get(link).filter(|entry| entry.up) else { return };
-        // Omit the endpoints for an unknown peer. This node would not record the link's close, so the peer must not
-        // treat it as evidence of an exit.
+        // Omit the socket addresses for an unknown peer. With them, the peer would treat a close of this link as
+        // evidence that this process has exited. That is unsafe, because this node does not track closes for unknown
+        // peers.
         let peer = entry.node;
         let endpoints = peer.and(entry.endpoints);
         let is_idle = self.is_idle_link(link);

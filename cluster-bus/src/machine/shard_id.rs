@@ -13,14 +13,15 @@ use crate::id::ShardId;
 use crate::transfer::Transfer;
 
 impl Machine {
-    /// Returns the master of the shard of a node: the node itself, unless it is a replica or has been replaced.
+    /// Returns the current master of a node's shard. This is the node itself, unless it is a replica or has been
+    /// replaced.
     pub(super) fn successor(&self, idx: NodeIdx) -> NodeIdx {
         let succession = self.nodes[self.nodes[idx].master.unwrap_or(idx)].succession;
         self.master_by_shard_id(idx, |master| master.succession == succession)
     }
 
-    /// Returns the node itself if it has slots. Otherwise, returns the newest eligible master with its shard ID, preferably one
-    /// with slots.
+    /// Returns `idx` if that node is a master with slots. Otherwise, picks among the eligible masters with the same
+    /// shard ID, preferring those with slots and then the greatest epoch. Falls back to `idx` if there are none.
     pub(super) fn master_by_shard_id(&self, idx: NodeIdx, is_eligible: impl Fn(&Node) -> bool) -> NodeIdx {
         let node = &self.nodes[idx];
         if node.is_voter() {
@@ -49,15 +50,16 @@ impl Machine {
 
     /// Takes a new shard ID if this master shares its ID with the master of another shard.
     ///
-    /// The other master could also be this node's successor, after giving some slots away. A quorum of masters must
-    /// therefore first confirm that this node is still a master.
+    /// The other master could instead be this node's successor, which has migrated some slots away and so does not
+    /// claim all of this node's slots. A quorum of masters must therefore first confirm that this node has not been
+    /// replaced.
     pub(super) fn leave_shared_shard(&mut self, cx: &mut Cx<'_>) {
         let me = self.me();
         let has_same_id =
             |(idx, node): &(NodeIdx, &Node)| *idx != self.me && node.is_master() && node.shard == me.shard;
         let must_leave = |(_, node): (NodeIdx, &Node)| match (me.is_voter(), node.is_voter()) {
             (false, _) => node.succession != me.succession,
-            // Of two Balas masters, only one needs a new ID.
+            // If both masters run Balas, only the one with the smaller epoch takes a new ID.
             (true, true) => {
                 node.config_epoch > me.config_epoch || node.seen_alive && !node.abilities.is_balas
             }

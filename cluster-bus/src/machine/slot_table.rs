@@ -20,8 +20,8 @@ pub(crate) struct SlotTable {
     pub inherited: BTreeSet<Slot>,
     /// Slots that this node has recently imported.
     pub imported: BTreeMap<Slot, ImportProtection>,
-    /// Slots that their owner no longer claims. Clients are still redirected to it, but UPDATE messages do not contain
-    /// these slots.
+    /// Slots that their recorded owner no longer claims. Clients are still redirected to that owner, but UPDATE
+    /// messages omit these slots.
     pub unclaimed: SlotSet,
 }
 
@@ -77,7 +77,7 @@ impl SlotTable {
         self.assigned == SLOT_COUNT
     }
 
-    /// Whether a slot is being migrated or imported.
+    /// Whether any slot is in the MIGRATING or IMPORTING state.
     pub(super) fn has_open(&self) -> bool {
         !self.migrating.is_empty() || !self.importing.is_empty()
     }
@@ -89,7 +89,7 @@ impl SlotTable {
         self.imported.clear();
     }
 
-    /// Ends the migrations from and to a node. The caller removes its slots.
+    /// Ends all migrations to or from a node. The caller must unassign that node's slots.
     pub(super) fn forget_node(&mut self, idx: NodeIdx) {
         self.migrating.retain(|_, target| *target != idx);
         self.importing.retain(|_, source| *source != idx);

@@ -1,4 +1,4 @@
-//! The owners of slots, and how the claims of other nodes change them.
+//! Updates slot ownership based on the slot claims of other nodes.
 
 use super::node::NodeIdx;
 use super::send::PongRecipients;
@@ -11,7 +11,7 @@ use protocol::Slot;
 use protocol::slot_set::{SlotBitmap, bitmap_has, bitmap_len, bitmap_without};
 
 impl Machine {
-    /// Assigns a slot without an owner to a node. Returns false if it has an owner.
+    /// Assigns an unowned slot to `owner`. Returns false if the slot already has an owner.
     pub(super) fn assign(&mut self, slot: Slot, owner: NodeIdx) -> bool {
         if self.slots.owner(slot).is_some() {
             return false;
@@ -66,8 +66,8 @@ impl Machine {
         self.answer_outdated_claims(cx, sender, header);
     }
 
-    /// Sends an UPDATE if the sender claims slots whose owner has a greater epoch. After a partition, the new owner
-    /// may not be connected to the sender yet.
+    /// Sends an UPDATE if the sender claims slots whose owner has a greater epoch. This node does not leave that to the
+    /// new owner, which may still be unable to reach the sender after a partition.
     fn answer_outdated_claims(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let newer_owner = bitmap_without(header.slots, self.nodes[sender].slots.bitmap()).find_map(|slot| {
             let owner = self.slots.owner(slot)?;
@@ -87,12 +87,13 @@ impl Machine {
 
     /// Assigns the slots in `claims` to `claimer`, except those whose owner has the same or a greater epoch.
     ///
-    /// If this node's shard loses its last slot, this node becomes a replica of the claimer, if that is its successor
-    /// or `cluster-allow-replica-migration` allows it. Otherwise, it [gives up the keys](Machine::give_up_keys) in the lost slots.
-    /// A slot stays in the IMPORTING state if it gets another owner, so that a repair tool finds the keys imported so
-    /// far.
+    /// If this shard's master loses its last slot, this node becomes a replica of the claimer, provided that the
+    /// claimer is that master's successor or `cluster-allow-replica-migration` is enabled. A node that remains a master
+    /// [deletes the keys](Machine::give_up_keys) in the slots that it lost.
     ///
-    /// Recently imported slots are defended, see [`reclaim_imported_slots`](Machine::reclaim_imported_slots).
+    /// A slot stays in the IMPORTING state when its owner changes, so that a repair tool can find the keys imported so
+    /// far. Recently imported slots are protected from stale claims; see
+    /// [`reclaim_imported_slots`](Machine::reclaim_imported_slots).
     pub(super) fn apply_slot_claims(
         &mut self,
         cx: &mut Cx<'_>,
@@ -121,7 +122,8 @@ impl Machine {
             // If an atomic migration is handing this slot over, that migration deletes the keys.
             let is_offered = self.transfers.has_offered(slot) && !is_same_shard;
             was_migrating |= is_offered;
-            // A migration's source keeps claiming the slots until it learns that the target has taken them.
+            // Treat a claim from a migration's source as outdated: the source keeps claiming the slots until it learns
+            // that the target has taken them.
             let is_outdated = self.is_taken_from(slot, claimer) && !is_same_shard;
             if owner == Some(self.me) {
                 if is_outdated {
@@ -148,11 +150,12 @@ impl Machine {
 
         let is_emptied =
             taken_from_shard > 0 && shard_master.is_some_and(|master| self.nodes[master].slots.is_empty());
-        // Redis 7.0 sends no shard ID, and an UPDATE has none. Treat a master that takes all the slots in one claim as
-        // a successor.
+        // The shard ID may be unknown, because Redis 7.0 sends none and UPDATE messages carry none. So also treat a
+        // master that takes all of this shard's slots in one claim as a successor.
         let is_successor = is_same_shard || (claimed == taken_from_shard && claimed > 1 && !was_migrating);
         if is_emptied {
-            // The claimer may have imported the remaining slots from a successor whose own claim arrived earlier.
+            // If the claimer is not the successor, look for a successor in this shard. Its claim may have arrived
+            // earlier, without the slots that it had already migrated to the claimer.
             let successor = if is_successor { Some(claimer) } else { self.owner_in_shard() };
             if let Some(master) = successor.or(self.config.allow_replica_migration.then_some(claimer)) {
                 self.lost.slots.extend(lost_by_me);
@@ -195,8 +198,8 @@ impl Machine {
         self.slots.unclaimed.extend(bitmap_without(owned.bitmap(), claims));
     }
 
-    /// Whether this node keeps an imported slot although `claimer` has a greater epoch. Returning true uses up one of
-    /// the slot's reclaims.
+    /// Whether this node keeps a recently imported slot even though `claimer` has a greater epoch. If so, decrements
+    /// the slot's `reclaims_left`.
     fn keep_imported_slot(&mut self, cx: &Cx<'_>, slot: Slot, claimer: NodeIdx) -> bool {
         // A promoted replica of this shard knows about the migration, so its claim is valid.
         if self.nodes[claimer].shard == self.me().shard {
@@ -213,13 +216,13 @@ impl Machine {
         }
     }
 
-    /// Takes a greater epoch than the claimer, and sends it to all nodes, to keep recently imported slots.
+    /// Keeps recently imported slots by taking a greater epoch than the claimer's and broadcasting it.
     ///
-    /// At the end of a migration, the operator informs the new owner first, and the old owner a moment later. Until
-    /// then, and as long as older messages arrive, the old owner claims the slot. It may have a greater epoch, because
-    /// it has imported another slot, or because both nodes had taken the same epoch. Without this function, the old
-    /// owner would get the slot back, and the keys that have arrived would be deleted. When the old owner is informed
-    /// too, each of the two nodes would permanently consider the other as the owner.
+    /// At the end of a migration, the operator sends CLUSTER SETSLOT NODE to the new owner first, and to the old owner
+    /// a moment later. The old owner claims the slot until then, and its claims may still be in flight afterward. It
+    /// may also have a greater epoch, because it has imported another slot or resolved an epoch collision. Without this
+    /// function, the old owner would win the slot back, and the imported keys would be deleted. Once the old owner also
+    /// received SETSLOT NODE, each node would permanently consider the other to be the owner.
     ///
     /// If the operator has migrated the slot back to the claimer, both nodes reclaim it. The claimer wins, because this
     /// node's protection runs out first.

@@ -1,4 +1,6 @@
 //! The cluster state (`cluster_state` in CLUSTER INFO), as this node sees it.
+//!
+//! On a master, the state also depends on its *lease*: a time-limited promise from other nodes not to replace it.
 
 use super::node::{Node, NodeIdx};
 use super::{Cx, LogLevel, Machine, log};
@@ -15,7 +17,7 @@ const MAX_REJOIN_DELAY_MS: i64 = 5000;
 #[derive(Default)]
 pub(super) struct ClusterState {
     pub ok: bool,
-    /// The number of masters with at least one slot, which vote.
+    /// The number of masters with at least one slot. Only these masters vote.
     pub size: usize,
     /// When the server finished loading its data.
     ready_ms: Option<i64>,
@@ -23,17 +25,17 @@ pub(super) struct ClusterState {
     restarted_ms: Option<i64>,
     /// Why this node is not serving yet.
     pub restart_wait: Option<RestartWait>,
-    /// This process has started with a nodes.conf.
+    /// This process loaded an existing nodes.conf at startup.
     pub was_restored: bool,
     /// This node was a master with slots in nodes.conf, and has not served since.
     pub is_restarted_master: bool,
-    /// This process has restarted as a master that may lack data. Its later writes do not change that.
+    /// This node restarted as a master that may lack data. The flag stays set even after the node accepts new writes.
     pub has_lacked_data: bool,
     /// This process was assigned its epoch as part of creating a cluster; see [`ClusterState::found_cluster`].
     is_founder: bool,
     /// When this node last saw only a minority of the masters.
     in_minority_ms: Option<i64>,
-    /// When this master began lacking a required lease, in monotonic time.
+    /// The monotonic time since which this master has needed a lease but not had one.
     without_lease_since_ms: Option<i64>,
     /// The addresses of the masters already logged as missing.
     logged_missing: Vec<String>,
@@ -70,7 +72,8 @@ impl Machine {
         self.todo.routing |= std::mem::replace(&mut self.state.restart_wait, wait) != wait;
     }
 
-    /// Returns why this node has not served since its start, once that takes longer than usual.
+    /// Returns why this node is still not serving after startup. Returns `None` if it is serving, or if the wait is not
+    /// yet unusually long.
     fn restart_wait(&self, cx: &Cx<'_>) -> Option<RestartWait> {
         let is_late = self.state.restarted_ms.is_some_and(|at_ms| cx.now_ms - at_ms >= EXPLAIN_AFTER_MS);
         match () {
@@ -100,7 +103,8 @@ impl Machine {
         let mut ok = !self.config.require_full_coverage || self.is_covered();
         if reachable < self.quorum() {
             ok = false;
-            // A cluster that is being founded has no masters with slots yet.
+            // A cluster that is being created has no masters with slots yet. Do not count that as being in a minority,
+            // which would trigger the rejoin delay.
             if size > 0 || !self.state.is_founder {
                 self.state.in_minority_ms = Some(cx.now_ms);
             }
@@ -123,10 +127,11 @@ impl Machine {
         self.todo.routing = true;
     }
 
-    /// Whether this master does not serve yet, because a replica may have replaced it or may have more data.
+    /// Whether this master must keep waiting after startup, because a replica may have replaced it or may have more
+    /// data.
     ///
-    /// It need not wait if it has a lease and its replicas are connected. If it may have lost data, it waits for
-    /// them until the node timeout.
+    /// The wait ends early once the master has a lease and its replicas are connected. A master that may have lost data
+    /// waits up to the node timeout for its replicas.
     fn waits_after_start(&self, cx: &Cx<'_>) -> bool {
         let Some(ready_ms) = self.state.ready_ms.filter(|_| !self.is_in_doubt()) else { return true };
         let awaits_replicas = self.awaits_replicas();
@@ -217,15 +222,15 @@ impl Machine {
         self.todo.update_state |= self.has_waited_too_long(cx);
     }
 
-    /// Whether this master has been without a lease for the node timeout. The limit is shorter if it has had none since
-    /// startup.
+    /// Whether this master has been without a lease for longer than the node timeout. If it has not had a lease since
+    /// it restarted, the limit is capped at `RestartWait::TIMEOUT_MS`.
     fn has_waited_too_long(&self, cx: &Cx<'_>) -> bool {
         let timeout_ms = if self.state.restarted_ms.is_some() { RestartWait::TIMEOUT_MS } else { i64::MAX };
         let limit_ms = self.config.node_timeout_ms.min(timeout_ms);
         self.state.without_lease_since_ms.is_some_and(|since_ms| cx.steady_ms - since_ms > limit_ms)
     }
 
-    /// Returns the number of masters with slots, and how many of them this node reaches.
+    /// Returns the number of masters with slots, and how many of them are reachable.
     pub(super) fn count_masters(&self) -> (usize, usize) {
         self.nodes.iter().filter(|(_, node)| node.is_voter()).fold((0, 0), |(size, reachable), (_, node)| {
             (size + 1, reachable + usize::from(!node.has(NodeFlags::FAILING)))

@@ -44,7 +44,7 @@ pub struct Failovers {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failover {
-    /// The time from the loss of the master, or from the command of an operator, to the promotion.
+    /// The time from the master's failure, or from CLUSTER FAILOVER, until the promotion.
     pub took_ms: i64,
     pub ended_unix_ms: i64,
 }

@@ -1,4 +1,4 @@
-//! The periodic work: connecting, pings, failure detection, elections.
+//! Periodic work: reconnects, pings, failure detection and elections.
 
 use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine};
@@ -9,7 +9,8 @@ use crate::wire::Heartbeat;
 const SAMPLE_INTERVAL_MS: i64 = 1000;
 /// The number of nodes sampled for a random ping. The one with the oldest pong is chosen.
 const SAMPLES: usize = 5;
-/// A master whose lease messages are this late gets a ping.
+/// Masters regularly exchange messages to renew their *leases* (promises not to vote for each other's replicas). A
+/// master is pinged if its next such message is overdue by more than this.
 const LEASE_LATE_MS: i64 = 100;
 
 impl Machine {
@@ -94,8 +95,8 @@ impl Machine {
         }
     }
 
-    /// Checks one node: replaces a link without replies, sends a ping if it is due, and marks the node as PFAIL after
-    /// the node timeout.
+    /// Checks one node: replaces its link if that is unresponsive, sends a ping if one is due, and flags the node as
+    /// PFAIL after the node timeout.
     fn check_node(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let node = &self.nodes[idx];
         if node.has(NodeFlags::MYSELF.with(NodeFlags::HANDSHAKE)) {
@@ -141,7 +142,8 @@ impl Machine {
         }
     }
 
-    /// Sends a PING or MEET. If an older ping has no reply yet, the node timeout still counts from that one.
+    /// Sends a PING or MEET. If an earlier ping is still unanswered, the node timeout is still measured from that
+    /// earlier ping.
     pub(super) fn ping_again(&mut self, cx: &mut Cx<'_>, link: LinkId, idx: NodeIdx, kind: Heartbeat) {
         let pending_since_ms = self.nodes[idx].ping_sent_ms;
         self.send_heartbeat(cx, link, kind);
@@ -157,18 +159,18 @@ impl Machine {
         let Some(link) = self.links.get(link) else { return is_silent };
         let timeout_ms = self.config.node_timeout_ms;
         if is_silent {
-            // The first pong on an established link may take the node timeout.
+            // Allow a full node timeout for the first pong on an established link.
             let awaits_first_pong = link.up && link.answered_ms.is_none();
             return cx.now_ms - link.created_ms > if awaits_first_pong { timeout_ms } else { timeout_ms / 2 };
         }
-        // The other link works. Closing this one drops its queued Pub/Sub messages, so make sure that it is broken and
-        // not just slow.
+        // The peer is responding, possibly only on the incoming link. Closing the outgoing link drops its queued
+        // Pub/Sub messages, so make sure that it is broken and not just slow.
         let is_quiet = cx.now_ms - link.received_ms.max(link.created_ms) > timeout_ms;
         let Some(node) = link.node.filter(|_| is_quiet).map(|idx| &self.nodes[idx]) else { return false };
         let lacks_pong =
             node.ping_sent_ms != 0 && cx.now_ms - node.ping_sent_ms > timeout_ms && !link.may_have_backlog();
-        // A peer that reports its endpoints also sends every lease grant on this link, where Pub/Sub traffic cannot
-        // delay it.
+        // If the lease is being renewed while this link stays quiet, the link is broken. A peer that reports its socket
+        // addresses sends every renewal on this link, in the direction that Pub/Sub traffic cannot delay.
         let lacks_grants = link.peer_endpoints.is_some()
             && self.exchanges_leases_with(node)
             && node.lease.supports_at(cx.steady_ms + timeout_ms / 2);

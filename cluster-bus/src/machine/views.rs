@@ -1,4 +1,5 @@
-//! The data for CLUSTER NODES, INFO, SLOTS, SHARDS, REPLICAS and LINKS, and the routing table.
+//! Builds read-only views of the cluster state: the routing table, and the data for CLUSTER NODES, INFO, SLOTS, SHARDS,
+//! REPLICAS and LINKS.
 
 use super::commands::lossy;
 use super::node::{Node, NodeIdx};
@@ -33,7 +34,7 @@ impl NodeView {
         self.flags.any(NodeFlags::MASTER)
     }
 
-    /// Returns the health in CLUSTER SHARDS.
+    /// Returns the node's `health` field for CLUSTER SHARDS.
     pub fn health(&self) -> &'static str {
         if self.flags.any(NodeFlags::FAIL) {
             "fail"
@@ -44,7 +45,7 @@ impl NodeView {
         }
     }
 
-    /// Whether CLUSTER SLOTS contains this replica: it has not failed, and has synchronized.
+    /// Whether CLUSTER SLOTS should list this replica, which requires that it has synchronized and is not flagged FAIL.
     pub fn is_available_replica(&self) -> bool {
         !self.flags.any(NodeFlags::FAIL) && self.repl_offset != 0
     }
@@ -55,7 +56,7 @@ impl NodeView {
 pub struct SlotRangeView {
     pub slots: RangeInclusive<u16>,
     pub master: NodeView,
-    /// Only available replicas.
+    /// The master's replicas, excluding any that have failed or have not synchronized yet.
     pub replicas: Vec<NodeView>,
 }
 
@@ -67,7 +68,7 @@ pub struct ShardView {
     pub nodes: Vec<NodeView>,
 }
 
-/// A link, for CLUSTER LINKS. The caller adds the sizes of the buffers.
+/// A cluster bus link, for CLUSTER LINKS. The caller supplies the buffer sizes for the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkView {
     pub link: LinkId,
@@ -138,7 +139,7 @@ impl Machine {
         Ok(self.nodes[idx].replicas.iter().map(|replica| self.line_for(client, *replica)).collect())
     }
 
-    /// Returns the line of a node in CLUSTER NODES.
+    /// Formats one node's line for CLUSTER NODES.
     fn line_for(&self, client: ClientKind, idx: NodeIdx) -> String {
         let mut record = self.record(idx);
         record.address = record.for_clients.address(record.address, client);
@@ -188,7 +189,7 @@ impl Machine {
         }
     }
 
-    /// Returns the failovers in which this node has replaced its master.
+    /// Returns statistics on the failovers in which this node replaced its master.
     pub fn failovers(&self) -> Failovers {
         self.stats.failovers
     }
@@ -238,8 +239,8 @@ impl Machine {
         runs.into_iter().map(range).collect()
     }
 
-    /// CLUSTER SHARDS: returns each master with its replicas, and with the masters that it has replaced. A replica whose
-    /// master is unknown is in a shard of its own.
+    /// CLUSTER SHARDS: groups each master with its replicas and with any former masters that it replaced. A replica
+    /// whose master is unknown forms a shard of its own.
     pub fn shards(&self) -> Vec<ShardView> {
         let mut shards: BTreeMap<NodeIdx, ShardView> = BTreeMap::new();
         for (idx, node) in self.nodes.iter().filter(|(_, node)| !node.in_handshake() && node.master.is_none())
@@ -269,7 +270,7 @@ impl Machine {
 
     /// Returns the current routing table.
     pub fn routing(&self) -> RoutingTable {
-        // The indices in the node table can have gaps. Those in the routing table have none.
+        // Renumber the nodes: indices in the node table can have gaps, but routing table indices must be contiguous.
         let settled: Vec<NodeIdx> =
             self.nodes.iter().filter(|(_, node)| !node.in_handshake()).map(|(idx, _)| idx).collect();
         let mut position = BTreeMap::new();

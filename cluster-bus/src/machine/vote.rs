@@ -1,5 +1,5 @@
-//! The voter's side of elections: validates a request against roles, slots and the voter's
-//! [obligations](super::obligations), then responds.
+//! The voter's side of failover elections. Checks each vote request against node roles, slot ownership and the voter's
+//! earlier promises (its [obligations](super::obligations)), then grants, postpones or denies the vote.
 
 use super::node::NodeIdx;
 use super::obligations::{OldMasterStatus, OpenVote, VoteDecision, VoteDenial, VoteRequest};
@@ -8,7 +8,8 @@ use crate::in_sync::VotePledge;
 use crate::wire::{Header, Heartbeat, Message};
 use protocol::slot_set::bitmap_slots;
 
-/// How long a vote for a replica in a synchronous shard's in-sync set blocks votes for competing replicas.
+/// How long a vote blocks votes for competing replicas when the candidate belongs to an in-sync set (the nodes eligible
+/// for promotion under synchronous replication).
 pub(super) const MEMBER_VOTE_MS: i64 = 500;
 
 impl Machine {
@@ -67,7 +68,8 @@ impl Machine {
         VoteRequest { master, pledge, writer, lasts_ms }
     }
 
-    /// Returns the master that the candidate may replace. In a re-election, that is the candidate.
+    /// Validates a vote request and returns the master that the candidate would replace. If the candidate is a master
+    /// seeking re-election, returns the candidate itself.
     fn check_vote(&self, candidate: NodeIdx, header: &Header<'_>) -> Result<NodeIdx, VoteDenial> {
         let node = &self.nodes[candidate];
         let master = match node.is_master() {
@@ -95,10 +97,11 @@ impl Machine {
         Ok(master)
     }
 
-    /// Whether both the candidate and this node have evidence that the process of `master` has ended.
+    /// Whether the vote may be granted before `master` is flagged FAIL, because both the candidate and this node have
+    /// evidence that the master's process has exited.
     fn is_early_request(&self, master: NodeIdx, header: &Header<'_>) -> bool {
         let node = &self.nodes[master];
-        // Without leases, a restarted master would not wait for the result of this election.
+        // Require write leases: without them, a restarted master would not wait for the result of this election.
         let has_leases = node.abilities.grants_leases && self.config.grants_leases();
         has_leases && node.process.ended_ms.is_some() && header.balas.is_some_and(|fields| fields.is_early)
     }
@@ -118,7 +121,8 @@ impl Machine {
         }
     }
 
-    /// Whether this node has voted for a replica of `master` that may still win, or will vote for one.
+    /// Whether this node supports replacing `master`: it has either voted for a replica that may still win, or
+    /// postponed a replica's vote request.
     pub(super) fn votes_against(&self, master: NodeIdx) -> bool {
         self.obligations
             .open_votes()
@@ -130,8 +134,8 @@ impl Machine {
                 .any(|candidate| self.nodes[candidate].master == Some(master))
     }
 
-    /// Releases the vote for a candidate that has withdrawn. Messages from before the vote are recognized by their
-    /// smaller epoch.
+    /// Releases this node's vote for `sender` if the header shows that `sender` is no longer a candidate. A message
+    /// sent before the vote has a lower epoch, and does not count as a withdrawal.
     pub(super) fn process_withdrawal(&mut self, cx: &Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         if header.balas.is_some_and(|fields| fields.is_candidate) {
             return;
@@ -150,7 +154,7 @@ impl Machine {
         self.todo.save |= self.obligations.note_withdrawal(sender, header.current_epoch);
     }
 
-    /// Forgets the votes that `is_over` selects.
+    /// Discards the open votes for which `is_over` returns true.
     pub(super) fn close_votes(&mut self, is_over: impl Fn(&OpenVote) -> bool) {
         self.todo.save |= self.obligations.close_votes(is_over);
     }

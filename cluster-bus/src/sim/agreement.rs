@@ -1,11 +1,12 @@
-//! Checks whether the running nodes agree on the cluster.
+//! Checks whether all running nodes have converged on the same view of the cluster.
 
 use super::net::Host;
 use super::world::World;
 use crate::{Machine, NodeFlags, NodeId};
 
 impl World {
-    /// Returns an error if the running nodes do not agree, or if the cluster is not ok.
+    /// Returns an error unless the running nodes share one view of a healthy cluster, with no manual failover or
+    /// migration in progress.
     pub(super) fn agreement(&self) -> Result<(), String> {
         let running: Vec<Host> = (0..self.nodes.len()).filter(|host| self.is_running(*host)).collect();
         let ids: Vec<NodeId> = running.iter().map(|host| self.nodes[*host].id).collect();
@@ -55,7 +56,7 @@ impl World {
         Ok(view)
     }
 
-    /// Checks that the owner of each slot is running, and that all running masters have different epochs.
+    /// Checks that the owner of each slot is running, and that all running masters have distinct config epochs.
     fn check_owners(&self, running: &[Host]) -> Result<(), String> {
         let Some(machine) = running.first().and_then(|host| self.machine(*host)) else { return Ok(()) };
         for range in machine.slot_ranges() {

@@ -1,4 +1,4 @@
-//! The conditions that are checked after each step.
+//! The invariants that are checked after each state machine step.
 
 use super::net::Host;
 use crate::wire::MessageType;
@@ -6,7 +6,7 @@ use crate::{Action, Epoch, Machine, NodeId};
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
-/// A condition that was violated.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub checker: &'static str,
@@ -25,19 +25,19 @@ impl fmt::Display for Violation {
 struct Epochs {
     current: Epoch,
     voted: Epoch,
-    /// `None` if it is a replica.
+    /// The config epoch, or `None` if the node is a replica.
     config: Option<Epoch>,
 }
 
-/// Checks each step of each node:
+/// Checks these invariants after every step of every node:
 ///
 /// * `epochs-never-fall`: `currentEpoch`, `lastVoteEpoch` and a master's `configEpoch` never decrease while a process
 ///   runs. `lastVoteEpoch` does not decrease after a crash either.
 /// * `one-vote-per-epoch`: a node votes for at most one candidate per epoch, even after restarts.
-/// * `vote-is-durable`: a vote is sent after it has been saved and synced in the same step.
-/// * `one-winner-per-epoch`: two nodes never win an election in the same epoch. As in Redis, those of different shards
-///   can if a master and its successor both vote in it.
-/// * `action-order`: saves come first, and messages last.
+/// * `vote-is-durable`: a vote is sent only after it has been saved and fsynced in the same step.
+/// * `one-winner-per-epoch`: two nodes never win an election in the same epoch. As in Redis, there is one exception:
+///   nodes of different shards can both win if a master and its successor both vote in that epoch.
+/// * `action-order`: within a step, saves come first and messages last.
 #[derive(Default)]
 pub struct Checker {
     epochs: HashMap<Host, Epochs>,
@@ -45,14 +45,14 @@ pub struct Checker {
     winners: HashMap<Epoch, NodeId>,
     /// The number of elections that were won.
     pub elections_won: usize,
-    /// The number of acknowledged writes that synchronous shards had to keep.
+    /// The number of acknowledged writes that were checked for data loss.
     pub writes_checked: usize,
     /// The number of atomic migrations whose target has taken the slots.
     pub migrations_done: usize,
 }
 
 impl Checker {
-    /// Forgets the epochs that a node need not save.
+    /// Forgets the epochs that a node may lose in a crash: all except `lastVoteEpoch`.
     pub(super) fn crashed(&mut self, host: Host) {
         if let Some(epochs) = self.epochs.get_mut(&host) {
             *epochs = Epochs { voted: epochs.voted, ..Epochs::default() };
@@ -64,7 +64,8 @@ impl Checker {
         self.epochs.remove(&host);
     }
 
-    /// Checks a call of a state machine and its actions. `to` returns the receiver of a message.
+    /// Checks a state machine after a call, along with the actions it produced. `to` returns the recipient of a
+    /// message.
     pub(super) fn check_step(
         &mut self,
         host: Host,

@@ -1,4 +1,4 @@
-//! The servers behind the state machines: their writes and their replication.
+//! A model of the server around each state machine: its dataset and its replication state.
 
 use super::net::Host;
 use super::parcels::{PARCELS, Route};
@@ -8,7 +8,7 @@ use crate::{DatasetOrigin, MasterLink, NodeId, NodeIp, ReplicationStatus};
 use protocol::lineage::{Lineage, Term};
 use std::ops::Range;
 
-/// The length of a write in the replication stream.
+/// The size of one write in the replication stream.
 const WRITE_BYTES: u64 = 10;
 
 pub(super) fn offset_of(writes: usize) -> u64 {
@@ -18,33 +18,35 @@ pub(super) fn offset_of(writes: usize) -> u64 {
 /// The data and the replication state of a server.
 #[derive(Default)]
 pub(super) struct Server {
-    /// Each write has a number of its own.
+    /// The dataset, as a log of unique write IDs.
     pub writes: Vec<u64>,
-    /// The master, and the address at which the server looks for it.
+    /// On a replica: the master's ID, and the address used to connect to it.
     pub follows: Option<(NodeId, NodeIp)>,
     lineage: Lineage,
-    /// The master whose data this is a copy of, or the one that this master has replaced.
+    /// On a replica: the master that the dataset was copied from. On a master: the master that it replaced.
     source: Option<NodeId>,
     provenance: DatasetOrigin,
-    /// When this master last heard from its predecessor, and when it last accepted a write.
+    /// When this master last heard from the master that it replaced.
     replaced_ms: Option<i64>,
+    /// When this server last accepted a write as a master.
     served_ms: Option<i64>,
-    /// The offset of its promotion.
+    /// The replication offset at which this server was promoted.
     promoted_at: u64,
     pub link: MasterLink,
     pub is_paused: bool,
-    /// The replication link is up, but nothing arrives.
+    /// Whether replication is stalled: the link is up, but no writes arrive.
     pub is_lagging: bool,
     master_lost_data: bool,
     pub streams: Streams,
     pub routes: [Route; PARCELS],
-    /// The number of writes with which the files of the last process were intact.
+    /// The number of writes on disk when the previous process exited, or `None` if the files may lack acknowledged
+    /// writes.
     intact_writes: Option<usize>,
     has_written: bool,
 }
 
 impl Server {
-    /// Keeps only what is on the disk.
+    /// Simulates a restart, keeping only the state that is stored on disk.
     pub(super) fn restart(&mut self, replid: String, node_timeout_ms: i64) {
         let old = std::mem::take(self);
         let (is_master, is_empty) = (old.follows.is_none(), old.writes.is_empty());
@@ -72,7 +74,8 @@ impl Server {
         };
     }
 
-    /// Ends the process. Without `appendfsync always`, its files lack some of the last writes.
+    /// Determines what remains on disk when the process exits. Without `appendfsync always`, the latest writes may be
+    /// lost.
     pub(super) fn close_files(&mut self, syncs_each_write: bool, is_intact: bool, rng: &mut fastrand::Rng) {
         self.intact_writes = (syncs_each_write && is_intact).then_some(self.writes.len());
         if !syncs_each_write && rng.bool() {
@@ -148,7 +151,7 @@ impl Server {
 }
 
 impl World {
-    /// Returns what the server of a host tells its state machine.
+    /// Returns the replication status that a host's server reports to its state machine.
     pub(super) fn facts(&self, host: Host) -> ReplicationStatus {
         let server = &self.nodes[host].server;
         let may_lack_data =
@@ -181,7 +184,7 @@ impl World {
             .collect()
     }
 
-    /// The work of a server at each tick: a master that accepts writes gets one, and a replica synchronizes.
+    /// Runs one server tick: a writable master executes one client write, and a replica syncs with its master.
     pub(super) fn serve(&mut self, host: Host) {
         if self.config.has_streams {
             return self.serve_synchronously(host);
@@ -213,7 +216,8 @@ impl World {
         self.host_of(&id).filter(is_reached)
     }
 
-    /// A Balas replica refuses a master that it outranks.
+    /// Decides whether the replica `host` refuses to sync from `source`, and records the result. A Balas replica
+    /// refuses if the replication histories show that the master has lost data.
     pub(super) fn refuses_master(&mut self, host: Host, source: Host) -> bool {
         let lineage = self.nodes[source].server.lineage();
         let replica = &mut self.nodes[host].server;
@@ -222,7 +226,7 @@ impl World {
         replica.master_lost_data
     }
 
-    /// Gives a replica the writes of its master, if it reaches it.
+    /// Brings a replica up to date with its master, if the master is reachable.
     fn synchronize(&mut self, host: Host) {
         let Some(source) = self.reachable_master(host) else {
             return self.nodes[host].server.lose_link();
@@ -232,7 +236,7 @@ impl World {
         }
         let (replica, master) = (&self.nodes[host].server, &self.nodes[source].server);
         if master.follows.is_some() && !master.is_linked() {
-            // NOMASTERLINK
+            // The master is itself a disconnected replica, so it would reply with NOMASTERLINK.
             return self.nodes[host].server.lose_link();
         }
         let pairs = || replica.writes.iter().zip(&master.writes);
@@ -254,7 +258,8 @@ impl World {
         self.copy(host, source, missing);
     }
 
-    /// Makes these writes of `source` the last ones of a replica.
+    /// Truncates the log of the replica `host` at `writes.start`, then appends the range `writes` from the log of
+    /// `source`.
     pub(super) fn copy(&mut self, host: Host, source: Host, writes: Range<usize>) {
         let (id, master) = (self.nodes[source].id, &self.nodes[source].server);
         let (mut lineage, missing) = (master.lineage(), master.writes[writes.clone()].to_vec());

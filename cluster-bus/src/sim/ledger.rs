@@ -1,4 +1,8 @@
-//! The writes that clients of a synchronous cluster have seen acknowledged, and the checks of the promise.
+//! Records the writes acknowledged to the clients of a synchronous cluster, and checks that none is lost.
+//!
+//! Each shard has a ledger of these writes. A ledger is *void* while the durability guarantee does not apply to its
+//! shard. A node is *intact* if it still has every write that it acknowledged. A shard's *in-sync set* lists the nodes
+//! that have all acknowledged writes and may therefore be elected.
 
 use super::net::Host;
 use super::world::World;
@@ -6,14 +10,15 @@ use crate::{Action, Epoch, InSyncStatus, Machine};
 use protocol::Slot;
 use protocol::slot_set::bitmap_has;
 
-/// The acknowledged writes to one slot of a shard.
+/// The acknowledged writes of the shard that owns `slot`.
 pub(super) struct Ledger {
     slot: Slot,
     writes: Vec<u64>,
-    /// The greatest epoch in which a write was acknowledged, and its master.
+    /// The highest config epoch in which a write was acknowledged, and the master that acknowledged it.
     newest: Option<(Epoch, Host)>,
     pub acknowledged_ms: i64,
-    /// Something has happened after which the manual allows a loss. Nothing is checked until all nodes agree again.
+    /// Whether a documented exception to the durability guarantee has occurred. If so, checks are suspended until the
+    /// cluster converges again.
     is_void: bool,
 }
 
@@ -22,20 +27,20 @@ impl Ledger {
         Ledger { slot, writes: Vec::new(), newest: None, acknowledged_ms: 0, is_void: true }
     }
 
-    /// Whether one history continues the other. Each write has a number of its own, so one comparison is enough.
+    /// Whether `writes` is a prefix of the ledger, or vice versa. Write IDs are unique, so one comparison is enough.
     fn agrees_with(&self, writes: &[u64]) -> bool {
         self.writes.len().min(writes.len()).checked_sub(1).is_none_or(|at| self.writes[at] == writes[at])
     }
 }
 
 impl World {
-    /// Returns the ledger of the shard whose master this host takes itself for.
+    /// Returns the index of the ledger for this host's shard, if the host considers itself the shard's master.
     pub(super) fn ledger_of(&self, host: Host) -> Option<usize> {
         let machine = self.machine(host).filter(|machine| machine.is_master())?;
         self.ledgers.iter().position(|ledger| bitmap_has(machine.my_slots(), ledger.slot))
     }
 
-    /// Notes that a client gets the reply to the write that makes `count`.
+    /// Records in the ledger at index `at` that `host` has acknowledged the first `count` writes of its log to clients.
     pub(super) fn acknowledge(&mut self, host: Host, at: usize, count: usize) {
         self.note_exceptions();
         let epoch = self.machine(host).map_or(Epoch(0), Machine::config_epoch);
@@ -52,7 +57,8 @@ impl World {
         self.checker.writes_checked += 1;
     }
 
-    /// Makes the ledgers void for which the manual promises nothing.
+    /// Voids the ledgers of shards that the durability guarantee does not cover: the master is asynchronous, no member
+    /// of the in-sync set is intact, or the operator has forced a change.
     fn note_exceptions(&mut self) {
         for host in 0..self.nodes.len() {
             if let Some(at) = self.ledger_of(host).filter(|_| !self.config.synchronous[host]) {
@@ -73,8 +79,9 @@ impl World {
         self.machine(host).map_or(self.nodes[host].server.has_intact_files(), Machine::is_intact)
     }
 
-    /// Whether the newest set of a lost node's shard has another intact member, whose data no full sync has removed. A master
-    /// that has lost data which the lost node has given it is none: it waits for that node.
+    /// Whether the shard of the node `lost` can continue without it. This requires another member of the newest in-sync
+    /// set that is intact and has not discarded its data for a full sync. A master that replaced `lost` and then lost
+    /// its data does not count, because it waits for `lost` to return.
     pub(super) fn has_heir(&self, lost: Host) -> bool {
         let machines = || (0..self.nodes.len()).filter_map(|host| self.machine(host));
         let shard = machines().find_map(|machine| Some(machine.node(&self.nodes[lost].id)?.shard));
@@ -89,7 +96,8 @@ impl World {
         newest.is_some_and(|set| set.members.iter().filter_map(|id| self.host_of(id)).any(has_data))
     }
 
-    /// Remembers the last stored set of a master whose process ends, or the first set of a winner.
+    /// Records the in-sync set of a master whose process is exiting. Uses the last set that the voters stored or, if
+    /// they have stored none from this master, its initial set.
     pub(super) fn note_last_set(&mut self, host: Host) {
         let (Some(machine), Some(at)) = (self.machine(host), self.ledger_of(host)) else { return };
         let Some(rule) = machine.commit_rule().filter(|_| machine.is_intact()) else { return };
@@ -98,7 +106,7 @@ impl World {
         self.nodes[host].last_set = Some((at, machine.config_epoch(), members));
     }
 
-    /// Checks the void ledgers again, from the next write on.
+    /// Resets the void ledgers, so that checking resumes with the next write.
     pub(super) fn renew_ledgers(&mut self) {
         self.parcels.renew();
         for ledger in self.ledgers.iter_mut().filter(|ledger| ledger.is_void) {
@@ -106,7 +114,7 @@ impl World {
         }
     }
 
-    /// Whether a shard is outside the promise at the moment.
+    /// Whether the shard with ledger index `at` is currently exempt from the durability guarantee.
     pub(super) fn is_void(&self, at: usize) -> bool {
         self.ledgers[at].is_void
     }
@@ -138,7 +146,7 @@ impl World {
         }
     }
 
-    /// Checks `calm-without-faults`.
+    /// Checks `calm-without-faults`: no election starts, and no replica leaves an in-sync set.
     pub(super) fn check_calm(&mut self, host: Host, actions: &[Action]) {
         for action in actions {
             if let Action::Log { text, .. } = action
@@ -149,8 +157,12 @@ impl World {
         }
     }
 
-    /// Returns an error unless each synchronous shard acknowledges writes, has all of its Balas replicas as members and its
-    /// usual patience, and no node has a pledge about it.
+    /// Returns an error unless every synchronous shard has fully recovered:
+    ///
+    /// * Its master acknowledges writes.
+    /// * All of its synchronous replicas are in the in-sync set.
+    /// * Its failover timeout is not extended because of unnecessary failovers.
+    /// * No voter has a pledge for it (a record of a vote that may have elected a candidate).
     pub(super) fn check_shards_are_whole(&self) -> Result<(), String> {
         for host in (0..self.nodes.len()).filter(|host| self.config.synchronous[*host]) {
             let Some(machine) = self.machine(host) else { continue };

@@ -1,12 +1,13 @@
-//! What proxies, firewalls and slow networks between the nodes do to connections, while all processes keep running.
+//! Connection faults caused by proxies, firewalls and slow networks, while all processes keep running.
 
 use super::net::{End, Host, Proxy};
 use super::world::World;
 
-/// The close of a transparent proxy reaches a node at most this much later than its peers. Safety depends on that.
+/// When a transparent proxy closes a connection, the node behind it notices at most this long after the peer does.
+/// Failover safety depends on this bound.
 const CLOSE_SKEW_MS: i64 = 200;
 
-/// Which connections of a host a fault concerns.
+/// Which of a host's connections a fault affects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Which {
     Outgoing,
@@ -21,7 +22,7 @@ impl Which {
 }
 
 impl World {
-    /// Returns the established connections of a host, each with its own end and the other one.
+    /// Returns a host's established connections, each as (ID, local end, remote end).
     fn connections_of(&self, host: Host, which: Which) -> Vec<(u64, End, End)> {
         let select = |(id, connection): (&u64, &super::net::Connection)| match connection.ends {
             [Some(own), Some(other)] if own.host == host && which != Which::Incoming => {
@@ -35,14 +36,16 @@ impl World {
         self.network.connections.iter().filter_map(select).collect()
     }
 
-    /// A proxy in front of the host closes its connections in order. Unless it is transparent, the host learns that at any
-    /// later time. With `is_late`, the peers do.
+    /// Makes the proxy in front of a host close its connections gracefully. Unless the proxy is transparent, the host
+    /// may take up to two node timeouts to notice. With `is_late`, peers that are replicas may take up to one node
+    /// timeout.
     pub(super) fn close_by_proxy(&mut self, host: Host, which: Which, is_late: bool) {
         let late_ms = self.config.node_timeout_ms;
         let is_transparent = self.config.proxies[host] == Some(Proxy::Transparent);
         for (id, own, other) in self.connections_of(host, which) {
             self.network.close(id);
-            // A close that is late for a master is late for its lease too.
+            // Never notify a master late: it would also be late to give up its lease (its time-limited right to accept
+            // writes).
             let is_master = self.machine(other.host).is_some_and(crate::Machine::is_master);
             let own_ms = self.rng.i64(0..if is_transparent { CLOSE_SKEW_MS } else { late_ms * 2 });
             let other_ms = self.rng.i64(0..if is_late && !is_master { late_ms } else { CLOSE_SKEW_MS });
@@ -51,7 +54,7 @@ impl World {
         }
     }
 
-    /// A firewall resets the connections of a host. New ones work.
+    /// Simulates a firewall that resets a host's connections. New connections are unaffected.
     pub(super) fn reset_connections(&mut self, host: Host, which: Which) {
         self.close_streams(host);
         for (id, own, other) in self.connections_of(host, which) {
@@ -60,14 +63,15 @@ impl World {
         }
     }
 
-    /// A firewall has forgotten the connections of a host, and drops their packets. New ones work.
+    /// Simulates a firewall that loses track of a host's connections and silently drops their packets. New connections
+    /// are unaffected.
     pub(super) fn forget_connections(&mut self, host: Host, which: Which) {
         for (id, ..) in self.connections_of(host, which) {
             self.network.close(id);
         }
     }
 
-    /// The host publishes `count` messages, of which each occupies a link for `each_ms`.
+    /// Makes a host publish `count` messages, each of which occupies its outgoing links for `each_ms`.
     pub(super) fn publish_slowly(&mut self, host: Host, count: i64, each_ms: i64) {
         for _ in 0..count {
             for (id, ..) in self.connections_of(host, Which::Outgoing) {

@@ -1,7 +1,7 @@
 //! The simulator: a cluster of state machines in one thread, with simulated time.
 //!
-//! All delays, faults and random numbers depend on the seed, so the same seed causes the same run. A run returns
-//! [`Outcome`], or a [`Violation`] with the name of the checker.
+//! All delays, faults and random numbers derive from the seed, so a seed always reproduces the same run. A run returns
+//! an [`Outcome`], or a [`Violation`] that names the failed check.
 //!
 //! * [`World`] contains the state machines, disks, connections and the event queue.
 //! * [`Checker`] checks every step.

@@ -1,4 +1,5 @@
-//! The scenario of atomic slot migrations: slots move all the time, and faults hit the shards just when they take a step.
+//! The atomic slot migration scenario: slots migrate continuously, and faults are timed to hit specific migration
+//! stages.
 
 use super::check::Violation;
 use super::net::Host;
@@ -6,10 +7,10 @@ use super::scenario::{Plan, Run};
 use super::world::WorldConfig;
 use crate::{FailoverMode, Stage};
 
-/// A fault waits at most this long for a step of a migration.
+/// The maximum time to wait for a migration to reach the chosen stage before injecting a fault anyway.
 const AWAIT_STEP_MS: i64 = 2000;
 
-/// Changes the settings of a simulation to those of a cluster whose slots move.
+/// Adjusts the simulation settings for this scenario.
 pub(super) fn configure(config: &mut WorldConfig, plan: &Plan, rng: &mut fastrand::Rng) {
     config.stock = vec![false; config.hosts];
     config.synchronous = vec![plan.is_synchronous; config.hosts];
@@ -20,7 +21,8 @@ pub(super) fn configure(config: &mut WorldConfig, plan: &Plan, rng: &mut fastran
 }
 
 impl Run<'_> {
-    /// Each round has a few faults that overlap. Afterwards, all migrations must end.
+    /// Runs rounds of migrations, each with a few overlapping faults. Once the faults are repaired, all migrations must
+    /// end.
     pub(super) fn move_slots_under_faults(&mut self) -> Result<(), Violation> {
         self.may_override = false;
         for _ in 0..self.plan.transfers {
@@ -53,7 +55,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until a node reaches a stage. Returns both sides in any order. The first is sometimes another node of its shard.
+    /// Waits until a migration reaches a randomly chosen stage. Returns its source and target in random order, or
+    /// `None` on timeout. The first host is sometimes replaced with another node of the same shard.
     fn await_step(&mut self) -> Result<Option<[Host; 2]>, Violation> {
         use Stage::*;
         let stages = [Exporting, Offered, Released, Released, Left, Importing, Prepared, Prepared, Taken];

@@ -17,18 +17,19 @@ pub struct Delays {
     pub max_ms: i64,
 }
 
-/// A proxy in front of a host. It closes connections in order, however they end on its other side.
+/// A proxy in front of a host. When one side of a connection ends, even with a reset, the proxy closes the other side
+/// gracefully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proxy {
     ChangesPorts,
-    /// It changes only the source address.
+    /// Rewrites the source IP address, but not the port.
     KeepsPorts,
-    /// It changes nothing.
+    /// Preserves both the source IP address and the port.
     Transparent,
 }
 
 impl Proxy {
-    /// Returns the source address that the node behind it sees.
+    /// Returns the source address as seen on the far side of the proxy.
     pub(super) fn translate(self, source: SocketAddr) -> SocketAddr {
         match self {
             Proxy::ChangesPorts => SocketAddr::new(source.ip(), source.port().wrapping_add(1)),
@@ -42,19 +43,19 @@ impl Proxy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     pub host: Host,
-    /// The process it belongs to, see `Node::process`.
+    /// The process that owns this end. See `Node::process`.
     pub process: u32,
     pub link: LinkId,
 }
 
-/// A connection. `ends[0]` has opened it.
+/// A connection, initiated by `ends[0]`.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub ends: [Option<End>; 2],
-    /// The address to which it was opened.
+    /// The destination address.
     pub target: (NodeIp, u16),
-    /// The messages that have not arrived yet, by the end that sent them, with their times of arrival. `None` is the
-    /// orderly close.
+    /// The messages in flight and their arrival times, indexed by the sending end. A `None` frame represents a graceful
+    /// close.
     pub in_flight: [VecDeque<(i64, Option<Frame>)>; 2],
     pub last_arrival_ms: [i64; 2],
 }
@@ -69,7 +70,7 @@ pub struct Network {
     pub(super) blocked: HashSet<(Host, Host)>,
     /// Hosts that refuse all connections although their process is running.
     pub(super) refusing: HashSet<Host>,
-    /// Hosts that cannot open connections, but accept them.
+    /// Hosts that accept incoming connections, but cannot open outgoing ones.
     pub(super) cannot_connect: HashSet<Host>,
     next: u64,
 }
@@ -91,7 +92,7 @@ impl Network {
     pub(super) fn close(&mut self, id: u64) -> Option<Connection> {
         let connection = self.connections.remove(&id)?;
         for end in connection.ends.iter().flatten() {
-            // A later process of the host uses the same link IDs.
+            // Link IDs are reused after a restart, so remove the entry only if it still refers to this connection.
             if self.by_link.get(&(end.host, end.link)) == Some(&id) {
                 self.by_link.remove(&(end.host, end.link));
             }
@@ -99,7 +100,7 @@ impl Network {
         Some(connection)
     }
 
-    /// Returns the connections with an end in this process.
+    /// Returns the IDs of the connections that have an end in the given process.
     pub(super) fn of_process(&self, host: Host, process: u32) -> Vec<u64> {
         let touches =
             |c: &Connection| c.ends.iter().flatten().any(|end| (end.host, end.process) == (host, process));

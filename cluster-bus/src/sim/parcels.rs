@@ -1,7 +1,9 @@
-//! The data in the slots that migrate, their clients, and the checkers `one-shard-writes` and `moved-data-is-kept`.
+//! Models the data in migrating slots and the clients that write to it. Checks `one-shard-writes` and
+//! `moved-data-is-kept`.
 //!
-//! A parcel is a group of slots that always move together. Its data is one version. Each write of a client makes a new
-//! version from the present one, and an import copies a version. Both are writes in the log of the server.
+//! A *parcel* is a group of slots that always migrate together. Its contents are represented by a version number. A
+//! client write derives a new version from the current one, and an import copies an existing version. Both append a
+//! write to the server's log.
 
 use super::net::Host;
 use super::world::World;
@@ -10,10 +12,10 @@ use protocol::Slot;
 use std::collections::BTreeMap;
 
 pub(super) const PARCELS: usize = 3;
-/// The number of a write has its parcel above this bit.
+/// The bits of a write ID from this position up hold the parcel index plus one.
 const PARCEL_SHIFT: u32 = 56;
 
-/// An index of [`Parcels::parents`].
+/// A version of a parcel's contents: a one-based index into [`Parcels::parents`], or `EMPTY`.
 pub(super) type Version = usize;
 pub(super) const EMPTY: Version = 0;
 
@@ -25,14 +27,14 @@ pub(super) fn parcels_in(slots: &SlotSet) -> impl Iterator<Item = usize> {
     (0..PARCELS).filter(|parcel| slots_of(*parcel).any(|slot| slots.contains(slot)))
 }
 
-/// What the routing table of a master says about a parcel.
+/// A parcel's state in a master's routing table.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Route {
     pub is_mine: bool,
     pub is_held: bool,
 }
 
-/// A reply that waits until so many writes are committed.
+/// A client reply that is deferred until the first `writes` writes in the log are committed.
 pub(super) struct Reply {
     writes: usize,
     parcel: usize,
@@ -41,14 +43,15 @@ pub(super) struct Reply {
 
 #[derive(Default)]
 pub(super) struct Parcels {
-    /// The version from which each one was made, from version 1 on.
+    /// The parent of each version, starting with version 1.
     parents: Vec<Version>,
-    /// The version that each write stores, and the shard that has made the write.
+    /// Maps each write ID to the version written and the shard that wrote it.
     stored: BTreeMap<u64, (Version, ShardId)>,
     acknowledged: [Version; PARCELS],
-    /// The last stored set of each synchronous shard.
+    /// The members of each synchronous shard's last stored in-sync set (the nodes that have all acknowledged writes).
     members: BTreeMap<ShardId, Vec<Host>>,
-    /// A synchronous shard has had no intact member since all nodes agreed.
+    /// Whether the durability guarantee is suspended: since the cluster last converged, a node has been asynchronous,
+    /// or all members of an in-sync set may have lost data.
     is_void: bool,
 }
 
@@ -60,7 +63,7 @@ impl Parcels {
         version == earlier
     }
 
-    /// Checks the promise of synchronous shards again.
+    /// Resumes checking the durability guarantee of synchronous shards.
     pub(super) fn renew(&mut self) {
         (self.members, self.is_void) = (BTreeMap::new(), false);
     }
@@ -95,7 +98,7 @@ impl World {
         parcels_in(slots).for_each(|parcel| self.store(host, parcel, EMPTY));
     }
 
-    /// Takes over the routing table of a host.
+    /// Updates a server's routes from its state machine's routing table.
     pub(super) fn update_routes(&mut self, host: Host) {
         let Some(machine) = self.machine(host).filter(|_| self.config.moves_atomically) else { return };
         let table = machine.routing();
@@ -110,7 +113,8 @@ impl World {
         route.is_mine && (!route.is_held || self.has_resumed(host, parcel)) && self.accepts_writes(host)
     }
 
-    /// Checks the masters that serve a parcel, and lets clients write to them.
+    /// Checks that each parcel is served by at most one shard and has its acknowledged writes, then simulates client
+    /// writes.
     pub(super) fn serve_parcels(&mut self) {
         self.note_lost_sets();
         for parcel in 0..PARCELS {
@@ -149,8 +153,9 @@ impl World {
         }
     }
 
-    /// Fails if a master shows a version without an acknowledged write. That is allowed only if its own shard has had the
-    /// write and has lost that part of its log, as a shard without the promise can lose any write.
+    /// Reports a violation if a master serves a version that lacks an acknowledged write. The loss is tolerated only if
+    /// the migration did not cause it: the master's own shard had the write, then lost that part of its log while the
+    /// durability guarantee did not apply.
     fn check_version(&mut self, host: Host, parcel: usize, version: Version) {
         let (parcels, acknowledged) = (&self.parcels, self.parcels.acknowledged[parcel]);
         if parcels.contains(version, acknowledged) {
@@ -172,7 +177,7 @@ impl World {
         }
     }
 
-    /// Notes if a shard is outside the promise of synchronous replication.
+    /// Sets `is_void` if the durability guarantee of synchronous replication does not cover every shard.
     fn note_lost_sets(&mut self) {
         if self.config.synchronous.contains(&false) {
             self.parcels.is_void = true;

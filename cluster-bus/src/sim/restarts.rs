@@ -1,8 +1,8 @@
-//! Everyday disturbances of a healthy cluster, one at a time: restarts, pauses, new addresses, failovers, and faults
-//! of connections.
+//! Routine disturbances, applied to a healthy cluster one at a time: restarts, pauses, address changes, failovers and
+//! connection faults.
 //!
-//! None of them may lose a write (`data-is-kept`), stop a master that it does not touch (`healthy-master-writes`), or
-//! take longer than its limit (`failover-in-time`).
+//! A disturbance must not lose a write (`data-is-kept`) or stop an unaffected master from accepting writes
+//! (`healthy-master-writes`). Any failover must finish within its time limit (`failover-in-time`).
 
 use super::check::Violation;
 use super::middle::Which;
@@ -12,18 +12,20 @@ use super::world::HostState;
 use super::writes::Expectations;
 use crate::{FailoverMode, HandoverProgress, Machine};
 
-/// The time without writes after a crash, without the delays of messages.
+/// The maximum write outage after a master crashes, excluding network delays.
 const FAST_FAILOVER_MS: i64 = 1000;
-/// The time after the node timeout in which a master that hangs is replaced, without the delays of messages.
+/// The maximum time to replace a hung master once the node timeout has expired, excluding network delays.
 const HANG_FAILOVER_MS: i64 = 1000;
 /// The time limit of a manual failover.
 const MANUAL_FAILOVER_MS: i64 = 5000;
 
 impl Run<'_> {
-    /// Requires: all nodes are Balas, and each master has a replica.
+    /// Applies `plan.restarts` random disturbances, and waits for the cluster to converge after each.
+    ///
+    /// Requires: all nodes run Balas, and each master has a replica.
     pub(super) fn disturb(&mut self) -> Result<(), Violation> {
         for _ in 0..self.plan.restarts {
-            // Promises and votes of the last round end.
+            // Let the previous round's votes, and promises not to vote, expire.
             self.world.run_for(self.timeout_ms() * 2 + 500)?;
             let masters = self.masters();
             let master = masters[self.world.rng.usize(..masters.len())];
@@ -63,7 +65,7 @@ impl Run<'_> {
         (0..self.hosts()).filter(|host| self.world.machine(*host).is_some_and(Machine::is_master)).collect()
     }
 
-    /// Chooses any set of nodes. The masters among the others must keep writing.
+    /// Chooses a random set of nodes to disturb, and expects all other masters to keep accepting writes.
     fn choose_absent(&mut self) -> Vec<Host> {
         let percent = self.world.rng.u8(10..100);
         let absent: Vec<Host> = (0..self.hosts()).filter(|_| self.world.rng.u8(..100) < percent).collect();
@@ -72,8 +74,8 @@ impl Run<'_> {
         absent
     }
 
-    /// Chooses any set of nodes to crash. A master cannot tell the loss of a replica and of the majority from the close
-    /// of a transparent proxy, so then it may stop.
+    /// Chooses a random set of nodes to crash. A surviving master that loses both a replica and the majority of masters
+    /// may stop accepting writes, because it cannot distinguish this from a transparent proxy closing its connections.
     fn choose_crashing(&mut self) -> Vec<Host> {
         let absent = self.choose_absent();
         let mut writers = std::mem::take(&mut self.world.expectations.writers);
@@ -86,7 +88,7 @@ impl Run<'_> {
         absent
     }
 
-    /// Returns an absence that stays below the node timeout, with the delays of messages and ticks.
+    /// Returns a random downtime that stays below the node timeout, even with network and tick delays added.
     fn short_absence_ms(&mut self) -> i64 {
         let most_ms = self.timeout_ms() - 6 * self.world.config.delays.max_ms - 3 * self.world.config.tick_ms;
         if self.world.rng.bool() { self.world.rng.i64(10..400) } else { self.world.rng.i64(10..most_ms) }
@@ -119,7 +121,7 @@ impl Run<'_> {
         self.restart_briefly(&absent, |_| {})
     }
 
-    /// Restarts nodes at new addresses, or at those of each other.
+    /// Restarts random nodes with new or swapped addresses.
     fn move_some(&mut self) -> Result<(), Violation> {
         let mut absent = self.choose_crashing();
         self.world.rng.shuffle(&mut absent);
@@ -137,13 +139,15 @@ impl Run<'_> {
         self.restart_briefly(&[master], |run| run.world.nodes[master].server.writes.clear())
     }
 
-    /// The master returns without any file. When its replica has taken over, the operator adds it as a new node.
+    /// Restarts the master with an empty disk. Once a replica has taken over, the operator adds the old master as a new
+    /// node.
     fn restart_with_new_id(&mut self, master: Host) -> Result<(), Violation> {
         let (old_id, replicas) = (self.world.nodes[master].id, self.world.linked_replicas(master));
         let state = if self.world.rng.bool() { HostState::Crashed } else { HostState::Unreachable };
         self.world.crash(master, state);
         self.world.erase_disk(master);
-        // Unless the end of the process is seen, the FAIL flag stops all shards for a moment.
+        // Allow all masters to reject writes: unless its peers see the process exit, the master is flagged FAIL, which
+        // briefly takes the whole cluster down.
         self.world.expectations.writers.clear();
         self.restart_briefly(&[master], |_| {})?;
         let successor = self.await_writer(&replicas, self.timeout_ms() * 3)?;
@@ -154,7 +158,7 @@ impl Run<'_> {
         self.join_as_replica(master, successor)
     }
 
-    /// The replicas lag, and the master comes back with more data than they have.
+    /// Restarts the master while its replicas lag, so that it comes back with more data than they have.
     fn restart_ahead_of_replicas(&mut self, master: Host) -> Result<(), Violation> {
         let replicas = self.world.linked_replicas(master);
         let lag_ms = self.world.rng.i64(400..800);
@@ -179,16 +183,16 @@ impl Run<'_> {
     }
 
     fn hang_until_replaced(&mut self, master: Host) -> Result<(), Violation> {
-        // The FAIL flag stops all shards for a moment.
+        // Allow all masters to reject writes: the FAIL flag briefly takes the whole cluster down.
         self.world.expectations.writers.clear();
         let replicas = self.world.linked_replicas(master);
-        // The clocks of the voters can be 2 % slow.
+        // Allow for the voters' clocks running up to 2% slow.
         let limit_ms = self.timeout_ms() * 51 / 50 + HANG_FAILOVER_MS + 6 * self.world.config.delays.max_ms;
         self.world.nodes[master].stalled_until_ms = self.world.now_ms + limit_ms + 100;
         self.await_writer(&replicas, limit_ms).map(drop)
     }
 
-    /// The existing connections of any hosts are reset, or fall silent.
+    /// Resets or silently drops the existing connections of random hosts.
     fn break_connections(&mut self) -> Result<(), Violation> {
         for host in self.choose_absent() {
             match (self.world.rng.bool(), Which::random(&mut self.world.rng)) {
@@ -207,7 +211,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Any hosts publish so much that it takes two node timeouts: in one message, or in many.
+    /// Makes random hosts publish enough data to saturate their links for two node timeouts, in one message or in many.
     fn publish_bursts(&mut self) -> Result<(), Violation> {
         let count = if self.world.rng.bool() { 1 } else { 20 };
         for host in self.choose_absent() {
@@ -222,8 +226,8 @@ impl Run<'_> {
         self.world.run_for(self.timeout_ms() * 3)
     }
 
-    /// The master is behind a proxy, which closes its connections in two steps, and then refuses new ones for a moment.
-    /// Only a transparent one may cost a failover.
+    /// Simulates a restart of a proxy in front of the master. The proxy closes some or all connections, and the master
+    /// then becomes briefly unreachable. This may cause a failover only if the proxy is transparent.
     fn restart_proxy(&mut self, master: Host) -> Result<(), Violation> {
         let proxy = if self.world.rng.u8(..4) == 0 { Proxy::KeepsPorts } else { Proxy::Transparent };
         self.world.config.proxies[master] = Some(proxy);
@@ -251,7 +255,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Crashes as many masters at once as the majority allows.
+    /// Crashes as many masters simultaneously as possible without losing the majority.
     fn crash_minority(&mut self) -> Result<(), Violation> {
         let mut masters = self.masters();
         self.world.rng.shuffle(&mut masters);
@@ -277,7 +281,7 @@ impl Run<'_> {
         replicas.iter().try_for_each(|replica| self.await_writer(&[*replica], MANUAL_FAILOVER_MS).map(drop))
     }
 
-    /// A manual failover and one back, as in a rolling update. Then the host of the master stops answering.
+    /// Fails over manually and then fails back, as in a rolling update. Then makes the master's host unreachable.
     fn fail_back_and_vanish(&mut self, master: Host) -> Result<(), Violation> {
         for next in [self.world.linked_replicas(master)[0], master] {
             self.world.call(next, |machine, cx| machine.failover(cx, FailoverMode::Graceful).is_ok());

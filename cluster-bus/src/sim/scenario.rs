@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The time in which all nodes must agree after the last fault.
+/// The time limit for the cluster to converge after the last fault.
 const CONVERGE_MS: i64 = 120_000;
 
 /// The parameters of a scenario.
@@ -31,17 +31,18 @@ pub struct Plan {
     pub by_meet: bool,
     /// The number of slots that an operator migrates before the first fault.
     pub moves: usize,
-    /// The number of rounds of [atomic migrations](super::moving), each with up to `faults` faults. With any, the last
-    /// master begins without slots.
+    /// The number of rounds of [atomic migrations](super::moving), each with up to `faults` faults. If nonzero, the
+    /// last master starts without slots.
     pub transfers: usize,
-    /// The source of a migration serves its slots again after a timeout, whatever its state machine says. The checkers must
-    /// notice that.
+    /// Injects a deliberate bug that the checkers must detect: the source of a migration resumes serving its slots
+    /// after a timeout, regardless of its state machine.
     pub resumes_on_timer: bool,
-    /// The number of [everyday disturbances](super::restarts). With any, all nodes are Balas, and links are reliable.
+    /// The number of [routine disturbances](super::restarts). If nonzero, all nodes run Balas, and links do not break
+    /// at random.
     pub restarts: usize,
     /// The number of times that a fault is injected or repaired.
     pub faults: usize,
-    /// The shards are [synchronous]. Then `restarts` is the number of single faults.
+    /// Whether the shards are [synchronous]. If so, `restarts` is instead the number of single-node faults.
     pub is_synchronous: bool,
     /// Crash a master at the end, and wait until its replica has replaced it.
     pub final_failover: bool,
@@ -50,7 +51,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Three masters with one replica each, as in the Redis Cluster tutorial. A quarter of the seeds uses MEET.
+    /// Three masters with one replica each, as in the Redis Cluster tutorial. One seed in four creates the cluster with
+    /// CLUSTER MEET.
     pub fn six_nodes(seed: u64) -> Plan {
         Plan {
             masters: 3,
@@ -67,7 +69,7 @@ impl Plan {
         }
     }
 
-    /// A cluster of any size, created with files.
+    /// A cluster of the given size, created from prepared nodes.conf files.
     pub fn sized(masters: usize, replicas_per_master: usize, faults: usize) -> Plan {
         Plan {
             masters,
@@ -84,18 +86,19 @@ impl Plan {
         }
     }
 
-    /// Six nodes without faults, while an operator migrates slots faster than the nodes are informed.
+    /// Six nodes and no faults. An operator migrates slots faster than the ownership changes can propagate.
     pub fn resharding(moves: usize) -> Plan {
         Plan { moves, final_failover: false, ..Plan::sized(3, 1, 0) }
     }
 
-    /// Restarts, pauses, new addresses and failovers in a healthy cluster. The seed determines its size.
+    /// Restarts, pauses, address changes and failovers in a healthy cluster. The seed determines the cluster size.
     pub fn everyday(seed: u64) -> Plan {
         let (masters, replicas) = [(3, 1), (3, 2), (3, 1), (5, 1)][(seed % 4) as usize];
         Plan { restarts: 8, ..Plan::sized(masters, replicas, 0) }
     }
 
-    /// Synchronous shards with severe faults and single ones. The seed determines their number and size.
+    /// Synchronous shards under overlapping faults, then single-node faults. The seed determines the number and size of
+    /// the shards.
     pub fn synchronous(seed: u64) -> Plan {
         let sizes = [(3, 1), (3, 2), (3, 1), (4, 1), (3, 2), (5, 1), (3, 1), (5, 2), (3, 2), (6, 1), (7, 1)];
         let (masters, replicas) = sizes[(seed % 11) as usize];
@@ -113,12 +116,12 @@ impl Plan {
     pub fn moving(seed: u64, is_synchronous: bool) -> Plan {
         let sizes = [(4, 1), (4, 1), (4, 2), (4, 0), (5, 1), (3, 1), (2, 1)];
         let (masters, replicas) = sizes[(seed % 7) as usize];
-        // Synchronous shards need three masters with slots.
+        // Synchronous shards need three masters with slots, and the last master starts without any.
         let masters = if is_synchronous { usize::max(masters, 4) } else { masters };
         Plan { transfers: 4, is_synchronous, final_failover: false, ..Plan::sized(masters, replicas, 4) }
     }
 
-    /// Returns the command that repeats a run.
+    /// Returns the shell command that reproduces a run.
     pub fn command(&self, seed: u64) -> String {
         let Plan { masters, replicas_per_master: replicas, moves, restarts, faults, by_meet, .. } = self;
         format!(
@@ -136,22 +139,22 @@ pub struct Outcome {
     pub steps: u64,
     pub virtual_ms: i64,
     pub elections_won: usize,
-    /// The number of acknowledged writes that synchronous shards had to keep.
+    /// The number of acknowledged writes that were checked for data loss.
     pub writes_checked: usize,
     /// The number of atomic migrations whose target has taken the slots.
     pub migrations_done: usize,
-    /// The time from the crash of the last master until all nodes agreed on its successor.
+    /// The duration of the final failover, from the master's crash until all nodes agreed on its successor.
     pub failover_ms: Option<i64>,
 }
 
-/// Simulates one seed. A failed assertion of a state machine is a violation, too.
+/// Simulates one seed. A panic, such as a failed assertion in a state machine, is also reported as a violation.
 pub fn run(seed: u64, plan: &Plan) -> Result<Outcome, Violation> {
     let mut run = Run::new(seed, plan);
     catch_unwind(AssertUnwindSafe(|| run.execute()))
         .unwrap_or_else(|_| Err(run.violation("assertion", "see the panic above".to_owned())))
 }
 
-/// Simulates many seeds. The error contains the command that repeats the first failed run.
+/// Simulates a range of seeds. The error contains the command that reproduces the first failed run.
 pub fn run_many(seeds: Range<u64>, plan: impl Fn(u64) -> Plan) -> Result<Vec<Outcome>, String> {
     let one = |seed| {
         let plan = plan(seed);
@@ -167,7 +170,7 @@ enum Fault {
     Down(Host),
     Blocked(Host, Host),
     Isolated(Host),
-    /// Isolated, and it refuses all connections.
+    /// The host is isolated, and actively refuses all connections.
     Refusing(Host),
     Asynchronous(Host),
 }
@@ -176,9 +179,10 @@ pub(super) struct Run<'a> {
     pub world: World,
     pub plan: &'a Plan,
     faults: Vec<Fault>,
-    /// The operator may force failovers and migrate slots, after which a synchronous shard promises nothing.
+    /// Whether the operator may force failovers and reassign slots. Both suspend the durability guarantee of
+    /// synchronous shards.
     pub may_override: bool,
-    /// The host of the next fault, unless that is any.
+    /// The host that the next fault hits, or `None` for a random host.
     pub target: Option<Host>,
     start_ms: i64,
 }
@@ -207,7 +211,8 @@ impl<'a> Run<'a> {
                 .collect(),
             has_seeds: rng.bool(),
             validity_factor: rng.choice([0, 10]).unwrap_or(0),
-            // A replica that migrates drops its data.
+            // A replica that migrates to another master drops its data, which the routine disturbances would report as
+            // data loss.
             allow_replica_migration: plan.restarts == 0,
             has_streams: false,
             synchronous: vec![false; hosts],
@@ -249,7 +254,7 @@ impl<'a> Run<'a> {
         if self.plan.transfers > 0 {
             self.move_slots_under_faults()?;
         } else if self.plan.is_synchronous {
-            // Migrations take the first slot of a master.
+            // Identify each shard by its last slot, because `migrate_slot` moves a master's first slot.
             let last_slots = (0..self.plan.masters).filter_map(|master| self.slots_of(master).pop());
             self.world.ledgers = last_slots.map(Ledger::new).collect();
             self.disturb_synchronous_shards()?;
@@ -292,7 +297,7 @@ impl<'a> Run<'a> {
             .try_for_each(|host| self.join_as_replica(host, host % self.plan.masters))
     }
 
-    /// Introduces a node to a master, and makes it its replica.
+    /// Introduces `host` to `master`, and makes it a replica of that master.
     pub(super) fn join_as_replica(&mut self, host: Host, master: Host) -> Result<(), Violation> {
         let (id, ip) = (self.world.nodes[master].id, self.world.ip(master));
         for attempt in 0..CONVERGE_MS / 200 {
@@ -301,7 +306,7 @@ impl<'a> Run<'a> {
             {
                 return Ok(());
             }
-            // The handshake fails if its connection is lost. Then the operator tries again.
+            // Repeat the MEET periodically, as an operator would: the handshake fails if its connection is lost.
             if attempt % 25 == 5 {
                 self.world.call(host, |machine, cx| machine.meet(cx, ip.as_str(), 6379, 16379).is_ok());
             }
@@ -407,7 +412,7 @@ impl<'a> Run<'a> {
         let masters = self.plan.masters;
         let mut expected_owners: BTreeMap<Slot, Host> = BTreeMap::new();
         for _ in 0..self.plan.moves {
-            // Uses only a few slots, so that some are migrated several times.
+            // Use only a few slots, so that some are migrated several times.
             let nth = self.world.rng.usize(..16) * (SLOT_COUNT / 16);
             let initial_owner = |slot: &Slot| (0..masters).find(|host| self.slots_of(*host).contains(slot));
             let Some(slot) = Slot::all().nth(nth) else { continue };
@@ -517,8 +522,8 @@ impl<'a> Run<'a> {
             _ => {
                 self.world.operator_changes.forced |= self.plan.is_synchronous;
                 self.migrate_slot(host, other);
-                // If a host crashes directly after the command, it may forget the slot, as in Redis. Then no node
-                // claims the slot.
+                // Wait for nodes.conf to reach the disk. As in Redis, a host that crashes right after the command may
+                // forget the slot, leaving it without an owner.
                 return self.world.run_for(SYNC_MS + 1);
             }
         }
@@ -532,7 +537,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The process crashes, and is restarted after a short time, sometimes without its data.
+    /// Crashes a host's process and restarts it shortly afterward, sometimes without its data.
     fn restart(&mut self, host: Host) -> Result<(), Violation> {
         if !self.world.is_running(host) {
             return Ok(());
@@ -575,8 +580,8 @@ impl<'a> Run<'a> {
         self.world.call(host, |machine, cx| machine.failover(cx, mode).is_ok());
     }
 
-    /// Migrates a slot like redis-cli: the new owner is informed first, and both nodes must see each other as working
-    /// masters. Otherwise, a master that is about to become a replica would lose the slot.
+    /// Migrates a slot as redis-cli does, informing the new owner first. Does nothing unless both nodes see each other
+    /// as healthy masters, because a master that is about to become a replica would lose the slot.
     fn migrate_slot(&mut self, from: Host, to: Host) {
         let (from_id, to_id) = (self.world.nodes[from].id, self.world.nodes[to].id);
         let slot = self.world.machine(from).and_then(|machine| {
@@ -636,9 +641,10 @@ impl<'a> Run<'a> {
         self.world.config.breaks_per_million = self.world.config.breaks_per_million.min(100);
     }
 
-    /// Crashes a master that has a replica, and waits until its slots have a new owner. Then the old master returns.
+    /// Crashes a master that has a replica, waits until its slots have a new owner, and restarts it. Returns the
+    /// failover time in milliseconds, or `None` if no failover is possible.
     fn final_failover(&mut self) -> Result<Option<i64>, Violation> {
-        // Replicas need time to synchronize. Otherwise, their data is too old for a failover.
+        // Give the replicas time to sync, so that their data is recent enough for a failover.
         self.world.run_for(2000)?;
         let has_replica = |host: &Host| {
             let Some(machine) = self.world.machine(*host) else { return false };
@@ -651,7 +657,7 @@ impl<'a> Run<'a> {
             .world
             .machine(0)
             .map_or(0, |machine| machine.shards().iter().filter(|shard| !shard.slots.is_empty()).count());
-        // With less than three masters, no replica can be elected.
+        // With fewer than three masters, the survivors lack the majority needed to elect a replica.
         if candidates.is_empty() || voters < 3 {
             return Ok(None);
         }

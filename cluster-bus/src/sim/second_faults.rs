@@ -1,5 +1,5 @@
-//! A master crashes, and so does its successor, before the node timeout. Redis would not have replaced the first one, so
-//! its data must survive, and it must serve again.
+//! A double fault: a master and then its successor crash within one node timeout. Redis would not have failed over in
+//! that time, so to be no worse than Redis, the original master must keep its data and serve again when it returns.
 
 use super::check::Violation;
 use super::net::Host;
@@ -22,7 +22,7 @@ impl Run<'_> {
             self.world.nodes[successor].server.writes.clear();
             self.world.start_process(successor);
         }
-        // Longer than the data of a replica stays valid.
+        // The downtime may exceed the replica validity limit, after which a replica's data is too old for a failover.
         let absence_ms = self.world.rng.i64(0..timeout_ms * 15);
         self.world.run_for(absence_ms)?;
         self.world.start_process(master);

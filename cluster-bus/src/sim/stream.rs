@@ -1,4 +1,5 @@
-//! The servers of a synchronous cluster. Writes and acknowledgements take time, and replies wait for them.
+//! Models replication in a synchronous cluster. Writes and acknowledgments take time to arrive, and client replies wait
+//! for the acknowledgments.
 //!
 //! ```text
 //!  replica ── connects, at its tick ──▶ master
@@ -12,29 +13,30 @@ use super::world::World;
 use crate::{MasterLink, ReviewRound};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The longest time that a full sync takes.
+/// The maximum duration of a full sync.
 pub(super) const FULL_SYNC_MS: i64 = 600;
 
-/// The connections and the waiting replies of a server.
+/// A server's replication connections and deferred client replies.
 #[derive(Default)]
 pub(super) struct Streams {
-    /// On a replica: its master, and the number of the connection.
+    /// On a replica: its master and the connection ID.
     upstream: Option<(Host, u64)>,
-    /// On a replica: when the snapshot of a full sync is complete.
+    /// On a replica: when the full sync in progress will complete.
     pub full_sync_ms: Option<i64>,
-    /// Until when a slow write runs. The bus goes on meanwhile.
+    /// When the current slow write finishes. The cluster bus keeps running in the meantime.
     busy_until_ms: i64,
     /// On a replica: how long the next write takes.
     next_write_ms: i64,
-    /// The connection of each replica, and how many writes it has acknowledged there.
+    /// For each replica: the connection ID, and the number of writes acknowledged on that connection.
     replicas: BTreeMap<Host, (u64, Option<usize>)>,
-    /// The replies that wait: the number of writes that each needs, and the ledger of its key.
+    /// The deferred client replies. Each has the number of writes that must be committed first, and an index into
+    /// `World::ledgers`, where acknowledged writes are recorded.
     waiting: VecDeque<(usize, usize)>,
-    /// Those for slots that migrate.
+    /// The deferred replies to writes in the slots used for atomic migrations.
     pub replies: VecDeque<Reply>,
 }
 
-/// A message on a replication link: the master's writes up to `writes`, or their acknowledgement.
+/// A message on a replication link: either the master's first `writes` writes, or a replica's acknowledgment of them.
 #[derive(Clone, Copy)]
 pub(super) struct Delivery {
     from: Host,
@@ -44,7 +46,7 @@ pub(super) struct Delivery {
 }
 
 impl World {
-    /// Lets a master run a write that takes this long, and afterwards as long on its replicas.
+    /// Starts a slow write that takes `takes_ms` on the master, and then the same time on each replica.
     pub(super) fn write_slowly(&mut self, master: Host, takes_ms: i64) {
         if self.accepts_writes(master) {
             self.nodes[master].server.streams.busy_until_ms = self.now_ms + takes_ms;
@@ -58,7 +60,8 @@ impl World {
         self.now_ms < self.nodes[host].server.streams.busy_until_ms
     }
 
-    /// The work of a server at each tick.
+    /// Runs one server tick. A replica connects to its master. A master executes a client write, sends its log to its
+    /// replicas, and reports their progress to the state machine.
     pub(super) fn serve_synchronously(&mut self, host: Host) {
         if self.nodes[host].server.follows.is_some() {
             self.connect_to_master(host);
@@ -97,7 +100,8 @@ impl World {
         rule.is_none_or(|rule| rule.awaited.len() >= self.config.min_sync_replicas)
     }
 
-    /// The handshake of a replica. An existing connection outlasts a partition, and ends when the other side has left it.
+    /// Connects a replica to its master if necessary. An existing connection survives a partition, and is replaced only
+    /// when the replica can see that the master has dropped it.
     fn connect_to_master(&mut self, host: Host) {
         if let Some((master, connection)) = self.nodes[host].server.streams.upstream {
             let is_known =
@@ -118,7 +122,7 @@ impl World {
             (self.nodes[host].id, &self.nodes[host].server, &self.nodes[source].server);
         let can_continue = master.writes.starts_with(&replica.writes)
             && (!replica.writes.is_empty() || master.writes.is_empty())
-            // The backlog may be too short.
+            // Occasionally force a full sync, as if the backlog were too short.
             && self.rng.u8(..8) > 0;
         if can_continue {
             self.nodes[host].server.link = MasterLink::Up { last_interaction_ms: self.now_ms };
@@ -134,7 +138,7 @@ impl World {
         self.nodes[source].server.streams.replicas.insert(host, (connection, None));
     }
 
-    /// Closes the connection of a replica. Its master notices that if it can.
+    /// Closes a replica's connection to its master. The master notices only if it is reachable.
     fn leave_master(&mut self, host: Host) {
         let server = &mut self.nodes[host].server;
         server.streams.full_sync_ms = None;
@@ -160,7 +164,8 @@ impl World {
         }
     }
 
-    /// Ends the connections and the waiting replies of a server whose role changes, or whose process ends.
+    /// Closes a server's connections and discards its deferred replies. Called when its role changes or its process
+    /// exits.
     pub(super) fn end_role(&mut self, host: Host) {
         self.close_streams(host);
         self.nodes[host].server.streams.waiting.clear();
@@ -168,7 +173,8 @@ impl World {
         self.close_jobs(host, true);
     }
 
-    /// A message that is blocked is left out, because the next one says as much.
+    /// Delivers a replication message. A message that cannot be delivered now is dropped: messages are cumulative, so
+    /// the next one supersedes it.
     pub(super) fn deliver(&mut self, Delivery { from, to, connection, writes }: Delivery) {
         if self.network.is_blocked(from, to) || !self.is_running(to) || self.is_busy(from) || self.is_busy(to)
         {
@@ -199,7 +205,7 @@ impl World {
         self.deliver_later(Delivery { from: to, to: from, connection, writes: writes.max(have) });
     }
 
-    /// Whether the commit rule allows a reply that shows so many writes.
+    /// Whether the first `writes` writes are committed, so that a reply that depends on them may be sent.
     pub(super) fn is_committed(&self, host: Host, writes: usize) -> bool {
         let replicas = &self.nodes[host].server.streams.replicas;
         let has_it = |id| self.host_of(id).and_then(|replica| replicas.get(&replica)?.1) >= Some(writes);
@@ -207,12 +213,12 @@ impl World {
         rule.is_none_or(|rule| rule.is_stored && rule.awaited.iter().all(has_it))
     }
 
-    /// Whether all connected replicas have acknowledged so many writes.
+    /// Whether all connected replicas have acknowledged the first `writes` writes.
     pub(super) fn is_replicated(&self, host: Host, writes: usize) -> bool {
         self.nodes[host].server.streams.replicas.values().all(|(_, acked)| *acked >= Some(writes))
     }
 
-    /// Sends the replies that the commit rule allows.
+    /// Sends the deferred replies whose writes are committed.
     pub(super) fn commit(&mut self, host: Host) {
         self.send_replies(host);
         while let Some(&(writes, ledger)) = self.nodes[host].server.streams.waiting.front() {

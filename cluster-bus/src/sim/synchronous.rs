@@ -1,4 +1,7 @@
-//! The scenario of a synchronous cluster: calm times, single faults with a time limit, and rounds of severe faults.
+//! The synchronous cluster scenario: fault-free periods, rounds of overlapping faults, and single-node faults with a
+//! time limit for recovery.
+//!
+//! A shard's *in-sync set* lists the nodes that have all acknowledged writes and may therefore be elected.
 
 use super::check::Violation;
 use super::net::{Delays, Host};
@@ -8,16 +11,17 @@ use super::world::{HostState, WorldConfig};
 use super::writes::Expectations;
 use crate::FailoverMode;
 
-/// The longest time without an acknowledged write that a single fault may cost, on a fast network.
+/// The maximum gap between acknowledged writes that a single-node fault may cause on a fast network.
 const PAUSE_MAX_MS: i64 = 1500;
 const FAST_NETWORK: Delays = Delays { min_ms: 0, max_ms: 10 };
-/// The longest time between two faults, and that a single one lasts.
+/// The upper bound for both the interval between faults and the duration of a single-node fault.
 pub(super) const FAULT_MAX_MS: i64 = 5000;
-/// The time for healing after many faults, in which dead links must be noticed and elections may expire.
+/// The time limit for recovery after a round of faults. It allows for dead links to be detected and elections to time
+/// out.
 const HEAL_MAX_MS: i64 = 60_000;
 const FAULTS_PER_ROUND: usize = 12;
 
-/// Changes the settings of a simulation to those of a synchronous cluster.
+/// Adjusts the simulation settings for this scenario.
 pub(super) fn configure(config: &mut WorldConfig, replicas_per_master: usize, rng: &mut fastrand::Rng) {
     let stock = (rng.u8(..6) == 0).then(|| rng.usize(..config.hosts));
     config.stock = (0..config.hosts).map(|host| stock == Some(host)).collect();
@@ -62,21 +66,23 @@ impl Run<'_> {
             return Ok(());
         }
         self.world.config.delays = FAST_NETWORK;
-        // Stopped processes go on, and what has waited for a slow link arrives.
+        // Wait for paused processes to resume, and for messages queued on slow links to arrive.
         self.world.run_for(FAULT_MAX_MS)?;
         self.converge("rested")?;
         (0..self.plan.restarts).try_for_each(|_| self.inject_single_fault())
     }
 
-    /// With a stock node or a slot that has split a shard, a failover can take longer or need an operator.
+    /// Whether all nodes run Balas and the number of masters is unchanged. With a Redis node, or after a slot migration
+    /// has split a shard, a failover can take longer or need an operator.
     fn is_regular(&self) -> bool {
         let is_replica = |host: &Host| self.world.machine(*host).is_some_and(|it| !it.is_master());
         !self.world.config.stock.contains(&true)
             && (0..self.hosts()).filter(is_replica).count() + self.plan.masters == self.hosts()
     }
 
-    /// Checks `shard-heals`: whatever the faults have left behind, all shards acknowledge writes again while one node stays
-    /// away, if its shard has another intact member. That node is a candidate, if there is one.
+    /// Checks `shard-heals`: after any faults, all shards must acknowledge writes again even if one node stays down,
+    /// provided that another member of its in-sync set still has the data. If possible, the node taken down is a
+    /// candidate in an unresolved election.
     fn heal_without_one_node(&mut self) -> Result<(), Violation> {
         let mut pledges =
             (0..self.hosts()).filter_map(|host| self.world.machine(host)?.nodes_conf().pledges.pop());
@@ -98,7 +104,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Requires: all nodes agree, and nothing is left of a fault.
+    /// Runs without faults, and checks that no election starts and no replica leaves an in-sync set.
+    ///
+    /// Requires: the cluster has converged, and no fault has lingering effects.
     fn stay_calm(&mut self, duration_ms: i64) -> Result<(), Violation> {
         self.world.expectations.is_calm = true;
         self.world.run_for(duration_ms)?;
@@ -106,11 +114,12 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits for the next fault. Half of them come just when a node has a new epoch or set, and most of those hit that node.
+    /// Waits until the next fault is due, and chooses its target. Half of the faults are timed to follow a change in a
+    /// node's epoch or in-sync set, and most of those hit that node.
     fn await_next_fault(&mut self) -> Result<(), Violation> {
         let most_ms = self.world.rng.choice([300, 1500, FAULT_MAX_MS]).unwrap_or(FAULT_MAX_MS);
         let mut pause_ms = self.world.rng.i64(0..most_ms);
-        // Faults should overlap in one shard.
+        // Favor the first shard, so that faults often overlap within one shard.
         let in_first_shard = self.world.rng.usize(..=self.plan.replicas_per_master) * self.plan.masters;
         self.target = self.world.rng.bool().then_some(in_first_shard);
         if self.world.rng.bool() {
@@ -129,14 +138,14 @@ impl Run<'_> {
         self.world.run_for(pause_ms)
     }
 
-    /// One node fails. Sometimes it stays away until a node of another shard has failed, too.
+    /// Makes one node fail, and checks that writes resume in time. Sometimes a node of another shard is already down.
     fn inject_single_fault(&mut self) -> Result<(), Violation> {
         let host = self.world.rng.usize(..self.hosts());
         let next = (host + self.world.rng.usize(1..self.plan.masters)) % self.hosts();
         let most_ms = self.world.rng.choice([400, 1500, FAULT_MAX_MS]).unwrap_or(FAULT_MAX_MS);
         let lasts_ms = self.world.rng.i64(20..most_ms);
         self.strain(host)?;
-        // A replica that writes need may have to copy the data of the new master.
+        // If writes require a replica, allow time for its full sync from the new master.
         let copy_ms = if self.world.config.min_sync_replicas > 0 { FULL_SYNC_MS } else { 0 };
         self.world.expectations.pause_max_ms = Some(PAUSE_MAX_MS + copy_ms);
         if self.world.rng.u8(..3) == 0 {
@@ -154,7 +163,8 @@ impl Run<'_> {
         self.stay_calm(500)
     }
 
-    /// Sometimes lets a master run a slow write, or its replicas stall again and again. It has a successor afterwards.
+    /// Sometimes stresses a master with a slow write, or by repeatedly stalling its replicas. A replica must still be
+    /// able to take over afterward.
     fn strain(&mut self, host: Host) -> Result<(), Violation> {
         match self.world.rng.u8(..4) {
             0 => {
@@ -172,7 +182,7 @@ impl Run<'_> {
         }
     }
 
-    /// Sometimes lets a replica get to any point of a manual failover.
+    /// Sometimes starts a manual failover on `host`, and lets it run to a random point.
     fn begin_failover(&mut self, host: Host) -> Result<(), Violation> {
         if self.world.rng.bool() {
             self.world.call(host, |machine, cx| machine.failover(cx, FailoverMode::Graceful).is_ok());
@@ -200,7 +210,8 @@ impl Run<'_> {
             3 => self.world.nodes[host].stalled_until_ms = self.world.now_ms + lasts_ms,
             4 => self.world.network.blocked.extend(others.map(|other| (host, other))),
             5 => self.world.network.blocked.extend(others.map(|other| (other, host))),
-            // Without its replicas, a master must refuse writes if it needs one.
+            // Partition the node from the rest of its shard. Skip this if writes require a replica, because the master
+            // would then have to refuse them.
             6 | 7 if self.world.config.min_sync_replicas == 0 => {
                 for other in others.filter(|other| other % self.plan.masters == host % self.plan.masters) {
                     self.world.network.blocked.insert((host, other));

@@ -1,4 +1,5 @@
-//! The servers' part of atomic slot migrations: their connection, their timeouts and the deletion of keys.
+//! Models the server side of atomic slot migrations: the connection between source and target, timeouts and key
+//! deletion. Slots migrate in fixed groups called *parcels*.
 //!
 //! ```text
 //!  source ── Establish, Data…, Paused ──▶ target
@@ -12,7 +13,7 @@ use super::world::World;
 use crate::{MigrationId, SlotSet, Stage, Transfer};
 use std::collections::VecDeque;
 
-/// The source gives up this long after it has begun to hold the slots.
+/// The source gives up this long after pausing commands for the migrating slots.
 const HOLD_MS: i64 = 5000;
 /// Each side gives up after this time without a message.
 const SILENCE_MS: i64 = 8000;
@@ -30,12 +31,12 @@ enum Message {
     Closed,
 }
 
-/// One end of the connection of a migration.
+/// One end of a migration's connection.
 struct Side {
     host: Host,
     is_open: bool,
     heard_ms: i64,
-    /// The messages to this side, with their earliest times of arrival.
+    /// The messages in flight to this side, with their earliest arrival times.
     inbox: VecDeque<(i64, Message)>,
 }
 
@@ -48,12 +49,12 @@ pub(super) struct Job {
     copied_ms: Option<i64>,
     sent: [Option<Version>; PARCELS],
     held_ms: Option<i64>,
-    /// The length of the target's log when the grant arrived.
+    /// The number of writes in the target's log when `Granted` arrived.
     granted_writes: Option<usize>,
 }
 
 impl World {
-    /// Tells a master to send some of the parcels that it serves to another one.
+    /// Tries to start migrating one or all of a master's parcels to a random node.
     pub(super) fn start_migration(&mut self) {
         let (first, target) = (self.rng.usize(..PARCELS), self.rng.usize(..self.nodes.len()));
         let Some(source) = (0..self.nodes.len()).find(|host| self.serves_parcel(*host, first)) else {
@@ -86,14 +87,15 @@ impl World {
             == Some(true)
     }
 
-    /// Sends a message. A few are very late.
+    /// Sends a message to the side `to`. Control messages are occasionally delayed by several seconds.
     fn post(&mut self, job: &mut Job, to: usize, message: Message) {
         let is_late = !matches!(message, Message::Data(..)) && self.rng.u8(..60) == 0;
         let delay_ms = if is_late { self.rng.i64(0..SILENCE_MS) } else { self.delay() };
         job.sides[to].inbox.push_back((self.now_ms + delay_ms, message));
     }
 
-    /// Closes the connections of a server whose role changes, or whose process ends. `is_noticed` tells the other side.
+    /// Closes a server's migration connections when its role changes or its process exits. The peers see the close only
+    /// if `is_noticed` is set.
     pub(super) fn close_jobs(&mut self, host: Host, is_noticed: bool) {
         for job in &mut self.jobs {
             let Some(side) = job.sides.iter().position(|side| side.host == host && side.is_open) else {
@@ -104,7 +106,8 @@ impl World {
         }
     }
 
-    /// Whether a source that is faulty on purpose serves a parcel again, because its time to hold it is over.
+    /// Whether the deliberate `resumes_on_timer` bug makes this source serve a paused parcel again, because `HOLD_MS`
+    /// has elapsed.
     pub(super) fn has_resumed(&self, host: Host, parcel: usize) -> bool {
         let is_over = |job: &Job| {
             job.sides[SOURCE].host == host
@@ -114,7 +117,7 @@ impl World {
         self.config.resumes_on_timer && self.jobs.iter().any(is_over)
     }
 
-    /// Does the work of all servers for their migrations.
+    /// Advances both sides of every migration, and cleans up after the finished ones.
     pub(super) fn drive_migrations(&mut self) {
         for mut job in std::mem::take(&mut self.jobs) {
             for side in [SOURCE, TARGET] {
@@ -146,7 +149,8 @@ impl World {
         }
     }
 
-    /// Returns false if this side closes the connection.
+    /// Processes one side's incoming messages and advances its part of the migration. Returns `false` if that side
+    /// should close the connection.
     fn drive(&mut self, job: &mut Job, side: usize) -> bool {
         let (from, host) = (job.sides[1 - side].host, job.sides[side].host);
         while let Some(&(at_ms, message)) = job.sides[side].inbox.front() {
@@ -222,12 +226,13 @@ impl World {
         true
     }
 
-    /// Deletes the keys that migrations have left on a master, and ends those migrations.
+    /// Removes a master's completed or aborted migrations, and deletes the keys that they left in slots it does not
+    /// own.
     fn clean_up(&mut self, host: Host) {
         let Some(machine) = self.machine(host).filter(|it| it.is_master() && self.is_awake(host)) else {
             return;
         };
-        // Nothing may be added to the log during a manual failover.
+        // Defer the cleanup: deleting keys appends to the log, which must not grow during a manual failover.
         if self.nodes[host].server.is_paused {
             return;
         }
@@ -248,7 +253,7 @@ impl World {
         }
     }
 
-    /// Returns an error if a running node has a migration or holds slots.
+    /// Returns an error if a running node still has a migration in progress, or slots paused for one.
     pub(super) fn check_migrations_have_ended(&self) -> Result<(), String> {
         for host in 0..self.nodes.len() {
             let Some(machine) = self.machine(host) else { continue };

@@ -22,26 +22,28 @@ pub struct WorldConfig {
     pub node_timeout_ms: i64,
     pub tick_ms: i64,
     pub delays: Delays,
-    /// How many of a million messages close their connection instead of arriving.
+    /// The number of messages per million that break their connection instead of arriving.
     pub breaks_per_million: u32,
-    /// How many of a million messages arrive twice.
+    /// The number of messages per million that arrive twice.
     pub duplicates_per_million: u32,
-    /// Hosts that behave like Redis: they use no leases, and copy an empty master.
+    /// Whether each host behaves like Redis: it needs no lease to accept writes, and syncs even from a master that
+    /// restarted empty.
     pub stock: Vec<bool>,
     /// The proxy in front of each host.
     pub proxies: Vec<Option<Proxy>>,
-    /// The nodes have a name for all hosts in `cluster-seeds`. Otherwise, each one announces its host name.
+    /// Whether `cluster-seeds` is set to a name that resolves to all hosts. If not, each node announces its own
+    /// hostname.
     pub has_seeds: bool,
     pub validity_factor: i64,
     pub allow_replica_migration: bool,
-    /// Replication takes time, and replies wait for it if the state machine says so.
+    /// Whether replication has latency. If so, client replies wait for the replicas when the state machine requires it.
     pub has_streams: bool,
-    /// Hosts with `replication-mode sync`.
+    /// Whether each host uses `replication-mode sync`.
     pub synchronous: Vec<bool>,
     pub min_sync_replicas: usize,
-    /// `appendfsync always`.
+    /// Whether the servers use `appendfsync always`.
     pub syncs_each_write: bool,
-    /// Slots migrate atomically.
+    /// Whether to simulate atomic slot migrations.
     pub moves_atomically: bool,
     /// See [`Plan::resumes_on_timer`](super::Plan::resumes_on_timer).
     pub resumes_on_timer: bool,
@@ -53,15 +55,15 @@ const BUS_PORT: u16 = 16379;
 const CLIENT_PORT: u16 = 6379;
 /// The name that resolves to all hosts.
 const SEED_NAME: &str = "all-nodes";
-/// The time after which an attempt to connect fails without a reply.
+/// The timeout for an unanswered connection attempt.
 const CONNECT_TIMEOUT_MS: i64 = 3000;
 /// The simulated disk syncs each write within this time.
 pub(super) const SYNC_MS: i64 = 150;
-/// A save that an in-sync set waits for takes at most this time.
+/// The maximum time to make nodes.conf durable after a change to a synchronous shard's in-sync set.
 const SAVE_MS: i64 = 30;
-/// The simulated time begins here, so that no time is 0.
+/// The initial simulated time, chosen so that no timestamp is 0.
 const START_MS: i64 = 1_000_000;
-/// The maximum difference between the speeds of a steady clock and of time, in millionths.
+/// The maximum drift of a host's monotonic clock from simulated time, in parts per million.
 const DRIFT_PPM_MAX: i64 = 20_000;
 
 fn host_name(host: Host) -> String {
@@ -82,12 +84,12 @@ pub(super) enum HostState {
 #[derive(Default)]
 struct Disk {
     durable: String,
-    /// Versions that may not be synced yet, with the times of the writes.
+    /// The versions that may not be synced yet, each with the time it was written.
     written: Vec<(i64, String)>,
 }
 
 impl Disk {
-    /// Syncs everything that was written until `until_ms`.
+    /// Syncs everything written at or before `until_ms`.
     fn sync(&mut self, until_ms: i64) {
         let synced = self.written.partition_point(|(at_ms, _)| *at_ms <= until_ms);
         if let Some((_, text)) = self.written.drain(..synced).next_back() {
@@ -101,7 +103,7 @@ pub(super) struct Node {
     pub id: NodeId,
     pub state: HostState,
     pub stalled_until_ms: i64,
-    /// How much faster than time its steady clock is, in millionths.
+    /// The drift of this host's monotonic clock, in parts per million. Positive if the clock runs fast.
     drift_ppm: i64,
     /// When the last message from each host arrived.
     received_ms: Vec<i64>,
@@ -111,7 +113,8 @@ pub(super) struct Node {
     incoming: u64,
     disk: Disk,
     pub server: Server,
-    /// Of a master that has crashed and is not intact again: its ledger, its epoch, and the members of its set.
+    /// For a crashed synchronous master that may still lack acknowledged writes: its index into `World::ledgers`, its
+    /// config epoch, and the members of its in-sync set at the time of the crash.
     pub last_set: Option<(usize, Epoch, Vec<Host>)>,
     rng: fastrand::Rng,
 }
@@ -162,16 +165,16 @@ pub struct World {
     pub rng: fastrand::Rng,
     pub network: Network,
     pub checker: Checker,
-    /// The number of calls of all state machines.
+    /// The total number of state machine calls.
     pub steps: u64,
     pub(super) nodes: Vec<Node>,
     pub(super) operator_changes: OperatorChanges,
     pub(super) expectations: Expectations,
-    /// One for each shard of a synchronous cluster.
+    /// The acknowledged writes of each shard in a synchronous cluster.
     pub(super) ledgers: Vec<Ledger>,
     pub(super) parcels: Parcels,
     pub(super) jobs: Vec<Job>,
-    /// An operator starts atomic migrations all the time.
+    /// Whether the simulated operator keeps starting atomic migrations.
     pub(super) starts_migrations: bool,
     queue: BinaryHeap<Reverse<QueuedEvent>>,
     serial: u64,
@@ -224,7 +227,7 @@ impl World {
         world
     }
 
-    /// Returns the time of a host's steady clock.
+    /// Reads a host's monotonic clock.
     pub(super) fn steady_ms(&self, host: Host) -> i64 {
         let passed_ms = self.now_ms - START_MS;
         passed_ms + passed_ms * self.nodes[host].drift_ppm / 1_000_000
@@ -250,7 +253,8 @@ impl World {
         }
     }
 
-    /// CONFIG SET replication-mode, which stock nodes lack. The setting outlasts a restart.
+    /// Simulates `CONFIG SET replication-mode`. The setting survives restarts. Redis nodes lack it and stay
+    /// asynchronous.
     pub(super) fn set_mode(&mut self, host: Host, is_synchronous: bool) {
         self.config.synchronous[host] = is_synchronous && !self.config.stock[host];
         let config = self.machine_config(host);
@@ -266,7 +270,7 @@ impl World {
         self.network.addresses.insert((ip, BUS_PORT), host);
     }
 
-    /// Gives each of two hosts the address of the other.
+    /// Swaps the addresses of two hosts.
     pub(super) fn swap_addresses(&mut self, one: Host, other: Host) {
         for (host, ip) in [(one, self.ip(other)), (other, self.ip(one))] {
             self.nodes[host].ip = ip;
@@ -281,13 +285,13 @@ impl World {
         }
     }
 
-    /// Returns a number that is greater than all before.
+    /// Returns the next value of a strictly increasing counter.
     pub(super) fn next_serial(&mut self) -> u64 {
         self.serial += 1;
         self.serial
     }
 
-    /// Whether the process of a host is running and not stopped.
+    /// Whether a host's process is running and not stalled.
     pub(super) fn is_awake(&self, host: Host) -> bool {
         self.is_running(host) && self.nodes[host].stalled_until_ms <= self.now_ms
     }
@@ -348,7 +352,8 @@ impl World {
         self.start_process(host);
     }
 
-    /// Ends a host's process. If the host itself crashes, the last writes before may be lost.
+    /// Kills a host's process. If the whole host crashes (`Unreachable`), recent unsynced writes to nodes.conf may be
+    /// lost.
     pub(super) fn crash(&mut self, host: Host, state: HostState) {
         if !self.is_running(host) {
             return;
@@ -385,7 +390,8 @@ impl World {
         }
     }
 
-    /// Ends the server of a synchronous cluster. If its host crashes, the other side of its links notices nothing.
+    /// Tears down a crashed server's replication and migration state when `has_streams` is set. If the whole host has
+    /// crashed, its peers do not see the connections close.
     fn close_server(&mut self, host: Host, state: HostState) {
         self.note_last_set(host);
         self.close_jobs(host, state == HostState::Crashed);
@@ -398,8 +404,9 @@ impl World {
         server.close_files(self.config.syncs_each_write, is_intact, &mut self.rng);
     }
 
-    /// Closes a connection of a process that has ended. The other side sees this after the messages that are on their way.
-    /// If the process is at the end `unread`, it has left unread data, and the connection is reset.
+    /// Closes a dead process's connection as the kernel would. The peer sees the close after the messages in flight. If
+    /// `unread` is the index of the dead process's end, that socket had unread data, so the connection is reset
+    /// instead.
     fn close_by_kernel(&mut self, host: Host, id: u64, unread: Option<usize>) {
         let Some(connection) = self.network.connections.get(&id) else { return };
         let [Some(opener), Some(accepted)] = connection.ends else {
@@ -425,8 +432,9 @@ impl World {
         self.checker.erased(host);
     }
 
-    /// Simulates a firewall on the host that refuses all connections, while the process continues. The process gets no
-    /// messages, and other nodes get refusals. If the host has a proxy, that does it.
+    /// Simulates a firewall that refuses all connections to a host while its process keeps running. The process
+    /// receives nothing, and its peers see their connections reset. If the host has a proxy, the proxy closes the
+    /// connections instead.
     pub(super) fn refuse(&mut self, host: Host) {
         self.network.refusing.insert(host);
         if self.config.proxies[host].is_some() {
@@ -470,7 +478,7 @@ impl World {
         self.queue.push(Reverse(QueuedEvent { at_ms: self.now_ms + delay_ms, serial: self.serial, event }));
     }
 
-    /// Simulates until the given time, or until a condition is violated.
+    /// Simulates until the given time, or until an invariant is violated.
     pub fn run_until(&mut self, until_ms: i64) -> Result<(), Violation> {
         while let Some(Reverse(due)) = self.queue.peek() {
             if due.at_ms > until_ms {
@@ -536,7 +544,7 @@ impl World {
         }
     }
 
-    /// Returns the host that processes this event. If it is stopped, the event waits.
+    /// Returns the host that processes this event, so that the event can be deferred while the host is stalled.
     fn receiver(&self, event: &SimEvent) -> Option<Host> {
         match event {
             SimEvent::Tick { host, .. } | SimEvent::Resolved { host, .. } | SimEvent::Paused { host, .. } => {
@@ -621,7 +629,7 @@ impl World {
         }
     }
 
-    /// Whether a connection passes a proxy.
+    /// Whether a connection goes through a proxy.
     fn has_proxy(&self, ends: &[Option<End>; 2]) -> bool {
         ends.iter().flatten().any(|end| self.config.proxies[end.host].is_some())
     }
@@ -662,7 +670,8 @@ impl World {
         self.call(host, |machine, cx| machine.step(cx, event));
     }
 
-    /// Calls the state machine of a running host, and checks and carries out its actions.
+    /// Calls a host's state machine, then checks and executes the resulting actions. Returns `None` if the host is not
+    /// running.
     pub(super) fn call<T>(
         &mut self,
         host: Host,
@@ -746,7 +755,7 @@ impl World {
         }
     }
 
-    /// Prints a line about a host, if logs are wanted.
+    /// Prints a log line for a host in verbose mode.
     pub(super) fn trace(&self, host: Host, text: &str) {
         if self.config.verbose {
             println!(
@@ -790,7 +799,7 @@ impl World {
         self.transmit(id, sender, Some(frame));
     }
 
-    /// Sends a message from one end of a connection, or with `None` the orderly close.
+    /// Sends a message from one end of a connection. A `frame` of `None` closes the connection gracefully.
     fn transmit(&mut self, id: u64, sender: usize, frame: Option<Arc<[u8]>>) {
         let (delay_ms, now_ms) = (self.delay(), self.now_ms);
         let Some(connection) = self.network.connections.get_mut(&id) else { return };

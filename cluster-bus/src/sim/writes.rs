@@ -1,4 +1,4 @@
-//! Checks which masters accept writes: never two for the same slot, and always those that are expected to.
+//! Checks that no two masters accept writes for the same slot, and that masters expected to be available accept writes.
 
 use super::net::Host;
 use super::world::World;
@@ -6,19 +6,20 @@ use protocol::Slot;
 use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, bitmap_has};
 use std::collections::HashSet;
 
-/// The interval of this check.
+/// The interval between checks.
 pub(super) const CHECK_INTERVAL_MS: i64 = 10;
 
-/// Changes by the operator, after which a slot can have two owners for a moment.
+/// Operator actions that can briefly leave a slot with two owners.
 #[derive(Default)]
 pub(super) struct OperatorChanges {
-    /// Slots that were migrated. The new owner is informed first.
+    /// The migrated slots. Their ownership overlaps because the new owner is informed before the old one.
     pub moved: HashSet<Slot>,
-    /// A failover was forced. Nothing is checked until all nodes agree again.
+    /// Whether the operator has forced a failover, or reassigned a slot in a synchronous cluster. If so, the
+    /// `one-writer` and durability checks are suspended until the cluster converges again.
     pub forced: bool,
 }
 
-/// What must hold during the current disturbance.
+/// The conditions that must hold during the current disturbance.
 #[derive(Default)]
 pub(super) struct Expectations {
     /// No node drops a write (`data-is-kept`).
@@ -27,12 +28,12 @@ pub(super) struct Expectations {
     pub writers: Vec<Host>,
     /// Each synchronous shard acknowledges a write at least this often (`writes-go-on`).
     pub pause_max_ms: Option<i64>,
-    /// No replica stands for election or is dropped (`calm-without-faults`).
+    /// No replica starts an election or is removed from its shard's in-sync set (`calm-without-faults`).
     pub is_calm: bool,
 }
 
 impl World {
-    /// Returns whether this host accepts writes of clients.
+    /// Returns whether this host accepts client writes.
     pub(super) fn accepts_writes(&self, host: Host) -> bool {
         let node = &self.nodes[host];
         node.machine.as_ref().filter(|_| self.is_awake(host) && !node.server.is_paused).is_some_and(
@@ -44,7 +45,8 @@ impl World {
         )
     }
 
-    /// Checks `healthy-master-writes` and `one-writer`. With Redis nodes, there can be two masters, as in Redis.
+    /// Checks `healthy-master-writes` and `one-writer`. The latter is skipped if the cluster has Redis nodes, because
+    /// Redis does not prevent two masters from accepting writes for the same slot.
     pub(super) fn check_writers(&mut self) {
         if let Some(host) = self.expectations.writers.iter().find(|host| !self.accepts_writes(**host)) {
             return self.fail("healthy-master-writes", format!("node {host} accepts no writes"));

@@ -109,7 +109,7 @@ impl<'a> Body<'a> {
         }
     }
 
-    /// Returns the numbers of gossip entries and extensions, for the header.
+    /// Returns the gossip entry count and the extension count to write in the header.
     pub(super) fn counts(&self) -> (u16, u16) {
         let Body::Heartbeat { gossip, extensions, .. } = self else { return (0, 0) };
         let written = extensions.iter().filter(|ext| ext.is_known()).count();

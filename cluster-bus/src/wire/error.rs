@@ -9,7 +9,7 @@ pub enum WireError {
     TooShort { len: u32 },
     /// The length exceeds the limit. Close the connection.
     TooLong { len: u32, max: usize },
-    /// The frame ends before a field.
+    /// A field extends past the end of the frame.
     Truncated { at: usize, need: usize, len: usize },
     /// The protocol version is not 1. Ignore the message.
     BadVersion { version: u16 },

@@ -35,7 +35,7 @@ const OVERDUE: u16 = 0xba58;
 
 const STAMP_LEN: usize = 16;
 
-/// The direction in which the keys of an open slot move.
+/// Whether an open slot (a slot being moved key by key) is migrating from a node or being imported by it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Direction {
     Migrating,
@@ -45,43 +45,44 @@ pub enum Direction {
 /// A ping extension.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Extension<'a> {
-    /// The announced host name. Redis 7.0 and later support it.
+    /// The announced host name. Since Redis 7.0.
     Hostname(&'a [u8]),
-    /// `cluster-announce-human-nodename`, for log lines. Redis 7.2 and later support it.
+    /// `cluster-announce-human-nodename`, for log lines. Since Redis 7.2.
     HumanNodename(&'a [u8]),
-    /// A node that CLUSTER FORGET has removed, and for how long it cannot be added again. Redis 7.2 and later support
-    /// it.
+    /// A node removed by CLUSTER FORGET, and the number of seconds until it may be added again. Since Redis 7.2.
     ForgottenNode { node: NodeId, ttl_s: u64 },
-    /// The sender's shard. Redis 7.2 and later always send it.
+    /// The sender's shard ID. Always sent by Redis 7.2 and later.
     ShardId(ShardId),
-    /// `cluster-announce-client-ipv4`. Valkey 8 and later support it.
+    /// `cluster-announce-client-ipv4`. Since Valkey 8.
     ClientIpv4(&'a [u8]),
-    /// `cluster-announce-client-ipv6`. Valkey 8 and later support it.
+    /// `cluster-announce-client-ipv6`. Since Valkey 8.
     ClientIpv6(&'a [u8]),
-    /// `cluster-announce-client-port`. Valkey 9 and later support it.
+    /// `cluster-announce-client-port`. Since Valkey 9.
     ClientTcpPort(u16),
-    /// `cluster-announce-client-tls-port`. Valkey 9 and later support it.
+    /// `cluster-announce-client-tls-port`. Since Valkey 9.
     ClientTlsPort(u16),
-    /// `availability-zone`. Valkey 9.1 and later support it.
+    /// `availability-zone`. Since Valkey 9.1.
     Zone(&'a [u8]),
     /// The slots that the sender is migrating to `node`, or importing from it.
     OpenSlots { direction: Direction, node: NodeId, slots: Vec<Slot> },
-    /// Asks the receiver to store this in-sync set for the sender's shard.
+    /// Asks the receiver to store a new in-sync set (the nodes eligible for promotion) for the sender's shard.
     Proposal(InSyncSet),
     /// The newest in-sync set that the sender knows for a shard.
     KnownSet(InSyncSet),
-    /// One of the sender's pledges (votes that still bind it), which a candidate inherits along with the sender's vote.
+    /// A pledge: an earlier vote that still binds the sender. A candidate that receives the sender's vote also inherits
+    /// the sender's pledges.
     VotePledge(VotePledge),
     /// Reports that the sender voted to replace the receiver, and that the candidate should have won by now.
     Overdue(VotePledge),
-    /// A voter's response. `stored` identifies the proposal that it saved, and is `None` if this accompanies a vote.
-    /// `backs` lists the masters that it recognizes as current voters, with their epochs.
+    /// A voter's response to a proposal or a vote request. `stored` identifies the proposal that the voter saved, and
+    /// is `None` when the response accompanies a vote. `backs` lists the masters that the voter recognizes as current
+    /// voters, with their epochs.
     Answer { stored: Option<SetStamp>, backs: Vec<(NodeId, Epoch)> },
     /// One of the shard's atomic migrations, sent by the master to a replica, or echoed back as confirmation.
     Transfer(Transfer),
     /// The sender's stage in an atomic migration, sent to the master on the other side.
     Handover(Transfer),
-    /// An unknown extension. It is not encoded.
+    /// An extension of an unknown type, which `encode` skips.
     Unknown { extension_type: u16 },
 }
 
@@ -102,7 +103,7 @@ impl<'a> Extension<'a> {
             return Err(bad);
         };
         let payload = &frame[at + HEAD_LEN..end];
-        // Fields are read from `inside`, which ends with this extension.
+        // Cut the frame at the end of this extension, so that reading a field cannot run into the next extension.
         let inside = &frame[..end];
         let extension = match extension_type {
             HOSTNAME => Extension::Hostname(up_to_nul(payload)),

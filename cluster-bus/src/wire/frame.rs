@@ -4,12 +4,12 @@ use super::header::{HEADER_LEN, SIGNATURE};
 use super::short::SHORT_LEN;
 use super::{WireError, u32_at};
 
-/// The default maximum length of a frame: the largest message that a client can publish, and enough space for the
-/// other fields.
+/// The default maximum frame length: the size of the largest message that a client can publish, plus room for the other
+/// fields.
 pub const DEFAULT_MAX_FRAME_BYTES: usize = 512 * 1024 * 1024 + 64 * 1024;
 
-/// Returns the length of the frame at the start of `stream`, or `None` if there are less than eight bytes. After an
-/// error, close the connection.
+/// Returns the length of the frame at the start of `stream`, or `None` if fewer than eight bytes are available. On
+/// error, the caller must close the connection.
 pub fn frame_len(stream: &[u8], max: usize) -> Result<Option<usize>, WireError> {
     let signature = stream.get(..4).unwrap_or(stream);
     if !SIGNATURE.starts_with(signature) {
@@ -26,8 +26,8 @@ pub fn frame_len(stream: &[u8], max: usize) -> Result<Option<usize>, WireError> 
     }
 }
 
-/// Collects received bytes, and returns complete frames. It allocates memory for received bytes only, and not for the
-/// length in a header.
+/// Buffers received bytes and returns complete frames. The buffer grows only as bytes arrive, so a header that claims a
+/// huge length cannot force a large allocation.
 #[derive(Debug)]
 pub struct Deframer {
     buffer: Vec<u8>,
@@ -77,7 +77,7 @@ impl Deframer {
         self.buffer.capacity()
     }
 
-    /// Returns the number of bytes that were not returned as frames yet.
+    /// Returns the number of buffered bytes not yet returned as frames.
     pub fn buffered(&self) -> usize {
         self.buffer.len() - self.consumed
     }

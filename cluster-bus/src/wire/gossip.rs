@@ -5,16 +5,16 @@ use super::{WireError, u16_at, u32_at};
 use crate::flags::NodeFlags;
 use crate::id::{NodeId, NodeIp};
 
-/// The length of a gossip entry.
+/// The size of an encoded gossip entry, in bytes.
 pub const GOSSIP_LEN: usize = 104;
 
 /// A gossip entry.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Gossip {
     pub node: NodeId,
-    /// When the sender sent the ping that has no reply yet, as Unix time, or 0 if there is none.
+    /// The Unix time of the sender's unanswered ping to `node`, or 0 if there is none.
     pub ping_sent_s: u32,
-    /// When the sender last received a pong, as Unix time.
+    /// The Unix time at which the sender last received a pong from `node`.
     pub pong_received_s: u32,
     pub ip: NodeIp,
     pub port: u16,

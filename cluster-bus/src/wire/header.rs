@@ -6,7 +6,7 @@ use crate::id::{Epoch, ID_LEN, NodeId, NodeIp};
 use protocol::link::EndpointsDigest;
 use protocol::slot_set::SlotBitmap;
 
-/// The length of the header. Only [short messages](super::ShortMessage) are shorter.
+/// The header size in bytes, which is the minimum length of every message except [short messages](super::ShortMessage).
 pub const HEADER_LEN: usize = 2256;
 
 pub(super) const SIGNATURE: &[u8; 4] = b"RCmb";
@@ -26,12 +26,14 @@ const SLOTS: usize = 80;
 const MASTER: usize = 2128;
 const IP: usize = 2168;
 const EXTENSIONS: usize = 2214;
-// The next six fields are among the 30 bytes that are reserved in Redis, which sends zeros and does not read them.
+// The fields from `PRIORITY` to `LEASES` are specific to Balas. They lie in 30 reserved bytes that Redis sends as zeros
+// and never reads.
 const PRIORITY: usize = 2218;
 const ENDPOINTS: usize = 2222;
 const BALAS: usize = 2230;
 const RUN_ID: usize = 2232;
-// Offset 2240 must stay 0: older releases consider a link direct if they find its source port there.
+// Offset 2240 must stay 0: older Balas releases treat a link as direct (not proxied) if they find its source port
+// there.
 const ELECTION: usize = 2242;
 const STARTING: usize = 2243;
 const LEASES: usize = 2244;
@@ -41,9 +43,10 @@ const FLAGS: usize = 2250;
 const STATE: usize = 2252;
 const MESSAGE_FLAGS: usize = 2253;
 
-/// The value of the field `LEASES` if the sender grants leases.
+/// The magic value at `LEASES` that marks a sender that grants leases (time-limited promises not to vote for a master's
+/// replicas).
 const GRANTS_LEASES: u16 = 0x1ea5;
-/// The value of the field `BALAS` if the header has [`BalasFields`].
+/// The magic value at `BALAS` that marks a header containing [`BalasFields`].
 const HAS_BALAS_FIELDS: u16 = 0xba1a;
 
 /// The part of the header that rarely changes between consecutive messages. It excludes the length, type, epochs and
@@ -55,7 +58,7 @@ pub fn raw_type(frame: &[u8]) -> Option<u16> {
     u16_at(frame, TYPE).ok()
 }
 
-/// Returns the ID of a frame's sender. `None` if the frame has no valid one, as in a [short message](super::ShortMessage).
+/// Returns the sender's node ID, or `None` if the frame has no valid ID, as in a [short message](super::ShortMessage).
 pub fn raw_sender(frame: &[u8]) -> Option<NodeId> {
     id_at(frame, SENDER).ok()
 }
@@ -65,9 +68,9 @@ pub fn raw_sender(frame: &[u8]) -> Option<NodeId> {
 pub struct MessageFlags {
     /// The master has paused writes for a manual failover, so its offset is final.
     pub paused: bool,
-    /// Receivers should vote although the master has not failed.
+    /// Asks receivers to vote for the sender even though its master has not failed.
     pub force_ack: bool,
-    /// The sender understands ping extensions. Redis sends none to a node before it has seen this flag.
+    /// The sender understands ping extensions. Redis sends extensions to a node only after receiving this flag from it.
     pub ext_data: bool,
 }
 
@@ -78,13 +81,14 @@ pub struct BalasFields {
     pub run_id: u64,
     /// `cluster-replica-priority`.
     pub priority: u32,
-    /// In a heartbeat: the addresses of the link, as the sender sees them.
+    /// A digest of the link's endpoint addresses as the sender sees them. Set only in heartbeats.
     pub endpoints: Option<EndpointsDigest>,
-    /// The sender has requested votes, and can still win with them.
+    /// The sender is a candidate in an election that it can still win.
     pub is_candidate: bool,
     /// The election is a fast failover: the process of the sender's master has exited.
     pub is_early: bool,
-    /// The sender accepts a third, idle link, which is used to detect process exits.
+    /// The sender supports idle links. An idle link is an extra connection, besides the inbound and outbound links,
+    /// that serves only to detect process exits.
     pub knows_idle_links: bool,
     /// This message was sent on an idle link.
     pub is_on_idle_link: bool,
@@ -94,7 +98,8 @@ pub struct BalasFields {
     pub knows_reelection: bool,
     /// The sender supports the extensions for atomic slot migration.
     pub knows_transfers: bool,
-    /// The sender refuses to sync from its master, which lost writes in a restart.
+    /// The sender is a replica that refuses to sync from its master, in order to preserve writes that the master lost
+    /// in a restart.
     pub is_rescuer: bool,
     /// The sender is loading its files at startup.
     pub is_starting: bool,
@@ -165,7 +170,7 @@ impl MessageFlags {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Header<'a> {
     pub sender: NodeId,
-    /// The sender's master, if it is a replica.
+    /// The sender's master, if the sender is a replica.
     pub master: Option<NodeId>,
     pub current_epoch: Epoch,
     /// The configuration epoch of the sender, or of its master if it is a replica.
@@ -185,7 +190,7 @@ pub struct Header<'a> {
     pub balas: Option<BalasFields>,
     pub bus_port: u16,
     pub flags: NodeFlags,
-    /// The cluster state is ok for the sender.
+    /// Whether the sender's `cluster_state` is `ok`.
     pub state_ok: bool,
     pub message_flags: MessageFlags,
 }
@@ -194,7 +199,7 @@ pub struct Header<'a> {
 pub(super) struct BodyLayout {
     pub message_type: MessageType,
     pub count: u16,
-    /// `None` if the message has no extensions.
+    /// The number of ping extensions, or `None` if the `EXT_DATA` flag is not set.
     pub extensions: Option<u16>,
 }
 
@@ -246,7 +251,7 @@ impl<'a> Header<'a> {
         Ok((header, layout))
     }
 
-    /// Appends the header. The caller then writes the total length into it.
+    /// Appends the header to `out`, leaving the total length field for the caller to fill in.
     pub(super) fn encode(&self, body: &Body<'_>, out: &mut Vec<u8>) {
         let (count, extensions) = body.counts();
         let start = out.len();

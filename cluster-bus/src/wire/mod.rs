@@ -1,8 +1,8 @@
-//! The messages of the cluster bus, version 1 (`RCmb`), as in Redis 7.0 and 7.2.
+//! The wire format of the cluster bus: protocol version 1 (signature `RCmb`), as used by Redis 7.0 and 7.2.
 //!
-//! Every message has a header of [`HEADER_LEN`] bytes, with the sender, its slots and its epochs, and a body that
-//! depends on the type. All integers are big-endian. `docs/internals/cluster-bus.md` contains all fields. Only [`ShortMessage`]
-//! has another format.
+//! Every message except a [`ShortMessage`] consists of a header of [`HEADER_LEN`] bytes and a type-specific body. The
+//! header carries the sender's ID, slots and epochs. All integers are big-endian. `docs/internals/cluster-bus.md` lists
+//! every field.
 //!
 //! **Invariant:** decoding never panics, and its allocations are limited by the length of the message.
 
@@ -66,7 +66,7 @@ impl MessageType {
         MessageType::ALL.get(usize::from(n)).copied()
     }
 
-    /// Returns the name in the counters of CLUSTER INFO.
+    /// Returns the name of this type in the message counters of CLUSTER INFO.
     pub const fn name(self) -> &'static str {
         match self {
             MessageType::Ping => "ping",
@@ -115,7 +115,7 @@ impl<'a> Message<'a> {
         out
     }
 
-    /// Encodes this message for several links, which share the bytes.
+    /// Encodes this message into a reference-counted buffer that can be sent on several links.
     pub fn encode_shared(&self) -> Arc<[u8]> {
         self.encode().into()
     }

@@ -1,9 +1,11 @@
 //! Compact messages that only Balas nodes exchange. Masters send many of them, so they are 24 bytes long and omit the
 //! regular header.
 //!
-//! Redis would close the link on receiving one. Lease messages are therefore sent only to nodes that [grant
-//! leases](super::Header::grants_leases), and the others only to nodes that send the [Balas header
-//! fields](super::BalasFields). Echoes and beats also require support for in-sync sets.
+//! Redis closes the link if it receives a short message. Lease messages are therefore sent only to nodes that [grant
+//! leases](super::Header::grants_leases), and all other types only to nodes that send the [Balas header
+//! fields](super::BalasFields). `Echo` and `Beat` also require the peer to support synchronous replication.
+//!
+//! A *lease* is a voter's time-limited promise to a master not to vote for that master's replicas.
 
 use super::header::{SIGNATURE, TYPE, VERSION};
 use super::{u16_at, u64_at};
@@ -11,7 +13,7 @@ use super::{u16_at, u64_at};
 /// The length of a short message.
 pub(super) const SHORT_LEN: usize = 24;
 
-// These numbers are much greater than the message types of Redis.
+// Message type codes, chosen far above Redis' codes to avoid collisions.
 const LEASE_REQUEST: u16 = 0xba40;
 const LEASE_GRANT: u16 = 0xba41;
 const OFFSET: u16 = 0xba42;
@@ -20,7 +22,7 @@ const ECHO: u16 = 0xba44;
 const BEAT: u16 = 0xba45;
 const DUPLICATE: u16 = 0xba46;
 
-// The bits in the value of an echo.
+// Flag bits in the `VALUE` field of an `Echo`.
 const HAS_BEAT: u64 = 1;
 const INTACT: u64 = 2;
 const LEAVING: u64 = 4;
@@ -31,33 +33,33 @@ const DURATION_HIGH: usize = 10;
 const DURATION_LOW: usize = 14;
 const VALUE: usize = 16;
 
-/// A short message. `sent_ms` is the time of the request, by the clock of the requesting master.
+/// A short message. In lease messages, `sent_ms` is the time of the request on the requesting master's clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShortMessage {
-    /// Requests a lease. The sender will not rely on this or any earlier grant for more than `limit_ms` from now. 0
-    /// means no limit.
+    /// Requests a lease. The sender will not rely on this or any earlier lease for more than `limit_ms` from now. A
+    /// `limit_ms` of 0 means no limit.
     LeaseRequest { sent_ms: i64, limit_ms: u32 },
-    /// Promises not to vote for the receiver's replicas for `promise_ms`. A node without the Balas header fields reads
-    /// only the lower 16 bits. A replica responds to its master with 0, which only confirms that it considers the
-    /// master alive.
+    /// Promises not to vote for the receiver's replicas for `promise_ms`. Nodes that do not send the Balas header
+    /// fields read only the lower 16 bits of `promise_ms`. A replica answers its master with a `promise_ms` of 0, which
+    /// only confirms that it considers the master alive.
     LeaseGrant { sent_ms: i64, promise_ms: u32 },
     /// From a master to its replica: the writes up to this offset may have been acknowledged to clients.
     Offset { repl_offset: u64 },
-    /// From a master that is shutting down to its replica: start a manual failover after reaching this offset.
+    /// Tells a replica to start a manual failover once it reaches this offset. Sent by a master that is shutting down.
     HandOver { repl_offset: u64 },
-    /// A synchronous replica's periodic status report to its master. Contains the timestamp of the last `Beat`, and
-    /// whether the replica still has all writes that it acknowledged, is shutting down, or is receiving or applying a
-    /// write.
+    /// A synchronous replica's periodic status report to its master. `beat_ms` is the timestamp of the last `Beat`
+    /// received. The flags report whether the replica still has every write that it acknowledged (`is_intact`), is
+    /// shutting down (`is_leaving`), or is receiving or applying a write (`is_applying`).
     Echo { beat_ms: Option<u32>, is_intact: bool, is_leaving: bool, is_applying: bool },
-    /// The response to an echo: the lower 32 bits of the master's time, and its offset if it has all acknowledged
-    /// writes.
+    /// The master's response to an `Echo`. `sent_ms` is the lower 32 bits of the master's clock. `log_end` is its
+    /// replication offset, and is present only if the master holds every acknowledged write.
     Beat { sent_ms: u32, log_end: Option<u64> },
     /// The sender is connected to another process that has the receiver's node ID.
     Duplicate,
 }
 
 impl ShortMessage {
-    /// Returns `None` if the frame is not a short message.
+    /// Decodes a frame, or returns `None` if it is not a short message.
     pub fn decode(frame: &[u8]) -> Option<ShortMessage> {
         if frame.len() != SHORT_LEN {
             return None;

@@ -1,7 +1,8 @@
 //! `Budget`: limits the total cost of evaluating the paths of one command.
 //!
-//! Paths such as `$..*..*..*` or `$[0,0][0,0]…` have a number of matches that is exponential in their length, and a command can
-//! repeat a path or a key. So the budget is a constant, plus a multiple of the size of the documents.
+//! A limit is needed because the number of matches can grow exponentially with the length of a path, as in `$..*..*..*`
+//! or `$[0,0][0,0]…`. It covers the whole command because a command can repeat a path or a key. The budget is a
+//! constant plus a multiple of the size of the documents.
 
 use super::Edge;
 use super::patterns::PatternCache;
@@ -14,7 +15,7 @@ const STEPS_PER_BYTE: usize = 32;
 /// Deep matches cost more: each costs `1 + depth / LEVELS_PER_MATCH` from the match budget.
 const LEVELS_PER_MATCH: usize = 8;
 
-/// The limit that a command has reached.
+/// The error returned when a command exhausts its budget. The variant names the limit that was reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TooComplex {
     #[error(

@@ -1,5 +1,5 @@
-//! `Location`: the position of one match. It does not borrow the document, so it remains usable while other values
-//! change.
+//! `Location`: the position of a value matched by a path. A location does not borrow the document, so it remains usable
+//! while other values change.
 
 use crate::value::{Number, Value, View};
 use std::cmp::{Ordering, Reverse};
@@ -34,7 +34,7 @@ impl Location {
         Location(trail.iter().map(owned).collect())
     }
 
-    /// Returns whether removing these values would remove the last child of the root.
+    /// Returns whether removing the values at `locations` would turn a non-empty root container into an empty one.
     pub fn empty_the_root(locations: &[Location], root: &Value) -> bool {
         let mut children: Vec<_> = locations.iter().filter(|location| location.depth() == 1).collect();
         children.sort_by(|left, right| left.change_order(right));
@@ -46,7 +46,7 @@ impl Location {
         }
     }
 
-    /// Returns the number of containers around the value.
+    /// Returns the nesting depth of this location. The root has depth 0.
     pub fn depth(&self) -> usize {
         self.0.len()
     }
@@ -70,7 +70,8 @@ impl Location {
         difference.map_or_else(|| other.depth().cmp(&self.depth()), compare)
     }
 
-    /// Sorts locations by [`Location::change_order`], and drops those that are within another one.
+    /// Sorts locations by [`Location::change_order`], and drops any that are nested inside another location in the
+    /// list.
     pub fn keep_outermost(locations: &mut Vec<Location>) {
         locations.sort_by(|left, right| right.change_order(left));
         locations.dedup_by(|inner, outer| inner.depth() > outer.depth() && inner.0.starts_with(&outer.0));

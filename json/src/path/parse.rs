@@ -95,7 +95,7 @@ impl<'a> Parser<'a> {
         is_next
     }
 
-    /// Reads the parenthesis or bracket after a filter.
+    /// Consumes `token`, the parenthesis or bracket that closes a filter.
     fn close_filter(&mut self, token: &str) -> Parsed<()> {
         let rules = [self.could_compare.then_some(COMPARISONS), Some("and, or"), self.could_continue];
         (self.could_compare, self.could_continue) = (false, None);
@@ -131,7 +131,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Reads what follows an opening bracket.
+    /// Parses the rest of a bracketed step, after the `[`.
     fn bracket(&mut self) -> Parsed<Step> {
         let opening = self.at - 1;
         if self.eat("?") {
@@ -170,7 +170,7 @@ impl<'a> Parser<'a> {
         self.eat("]").then_some(Step::Names(names))
     }
 
-    /// Reads what follows the first colon.
+    /// Parses the rest of a slice, after the first colon.
     fn slice(&mut self, start: Option<i64>, opening: usize) -> Parsed<Step> {
         let end = self.integer();
         // If the closing bracket is missing, Redis' error names the last omitted part of `start:end:step`.
@@ -190,7 +190,7 @@ impl<'a> Parser<'a> {
         Err(missing.map_or_else(otherwise, |(at, rule)| expected(at, &[rule])))
     }
 
-    /// Reads the text of an integer without leading zeros.
+    /// Consumes an integer literal and returns its text. Leading zeros are not allowed.
     fn digits(&mut self) -> Option<&'a str> {
         let sign = usize::from(self.peek()? == b'-');
         let rest = self.rest();
@@ -220,7 +220,7 @@ impl<'a> Parser<'a> {
         text.parse().ok().map(Number::Int).or_else(float)
     }
 
-    /// Reads a quoted string. Only its quote and the backslash can be escaped.
+    /// Parses a quoted string. Only the enclosing quote character and the backslash can be escaped.
     fn string(&mut self) -> Option<Value> {
         let quote = char::from(self.peek().filter(|byte| matches!(byte, b'"' | b'\''))?);
         let (mut text, mut rest) = (String::new(), self.rest()[1..].chars());
@@ -302,7 +302,7 @@ impl<'a> Parser<'a> {
         let is_current = self.eat("@");
         if is_current || self.eat("$") {
             let position = self.at;
-            // The first name needs no dot.
+            // The dot between `@` or `$` and the first name is optional.
             let has_name = self.peek().is_some_and(|byte| is_in_name(byte) || byte == b'*');
             let first = has_name.then(|| self.step()).transpose()?;
             let steps: Vec<_> = first.into_iter().chain(self.steps()?).collect();

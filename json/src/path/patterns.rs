@@ -1,7 +1,8 @@
 //! `PatternCache`: a per-command cache of regular expressions, each compiled on first use.
 //!
-//! Matching time is the text length times the number of active NFA states, which ranges from 1 to 100,000. The matchers
-//! in `regex-automata` neither report this number nor can be interrupted, so this module runs the NFA itself.
+//! Matching time is proportional to the text length times the number of active NFA states, which ranges from 1 to
+//! 100,000. That work must be charged to the command's budget, but the matchers in `regex-automata` do not report it
+//! and cannot be interrupted, so this module runs the NFA itself.
 
 use super::budget::{BudgetCounter, TooComplex};
 use foldhash::HashMap;
@@ -9,7 +10,7 @@ use regex_automata::nfa::thompson::{NFA, State};
 use regex_automata::util::primitives::StateID;
 use regex_syntax::hir::{Hir, HirKind};
 
-/// The same limit as in Redis. A pattern with a larger automaton is invalid.
+/// Maximum size of a compiled NFA, as in Redis. A pattern that exceeds it is treated as invalid.
 const MAX_AUTOMATON_BYTES: usize = 10 << 20;
 /// Maximum length of a pattern. `MAX_AUTOMATON_BYTES` alone is not enough, because it does not cover parsing, where a
 /// few bytes can expand to a character class with thousands of ranges.
@@ -30,14 +31,14 @@ const STEPS_PER_UNUSUAL_STATE: usize = 4;
 pub(super) struct PatternCache {
     /// Compiled patterns by source text. `None` marks an invalid pattern.
     compiled: HashMap<Box<str>, Option<CompiledPattern>>,
-    /// The size of the patterns and their automata.
+    /// The total size of the cached patterns and their automata.
     kept_bytes: usize,
     matcher: Matcher,
 }
 
 struct CompiledPattern {
     automaton: NFA,
-    /// The length of the shortest match.
+    /// The length of the shortest possible match.
     min_bytes: usize,
 }
 
@@ -114,8 +115,9 @@ struct Matcher {
     round: u64,
     /// The last round in which each state was active.
     active_in: Vec<u64>,
-    /// The states to visit at this position, and those for the next one.
+    /// The states still to visit at the current input position.
     pending: Vec<StateID>,
+    /// The states to visit at the next input position.
     following: Vec<StateID>,
 }
 
@@ -149,7 +151,8 @@ impl Matcher {
         Ok(false)
     }
 
-    /// Visits the states at one position. Returns whether a match ends there, and the number of visits.
+    /// Processes the states active at position `at`. Returns whether a match ends there, and the number of states
+    /// visited.
     fn advance(&mut self, automaton: &NFA, text: &[u8], at: usize) -> (bool, usize) {
         let (states, mut visits) = (automaton.states(), 0);
         self.round += 1;

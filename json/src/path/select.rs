@@ -9,12 +9,12 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// Comparing this many bytes counts as one step.
+/// Comparing this many bytes costs one step of the command's budget.
 pub(crate) const BYTES_PER_STEP: usize = 16;
 pub(crate) const MAX_RECURSION: usize = 800;
 
 impl Path {
-    /// Returns all matches, or none if the path is [`TooComplex`].
+    /// Returns all matches, or an empty vector if the path is [`TooComplex`].
     pub fn select<'a>(&self, root: &'a Value) -> Vec<View<'a>> {
         self.try_select(root, Budget::default().with(root)).unwrap_or_default()
     }
@@ -234,8 +234,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns the values of a term. The last is returned separately, so the common single-value case does not
-    /// allocate.
+    /// Returns the values of a filter term. The last value is returned separately so that the common single-value case
+    /// does not allocate.
     fn values(
         &mut self,
         steps: &[Step],

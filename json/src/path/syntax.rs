@@ -1,4 +1,4 @@
-//! The parts of a parsed path.
+//! The syntax tree of a parsed path.
 
 use crate::value::Value;
 
@@ -14,7 +14,7 @@ pub(super) enum Step {
     Slice { start: Option<i64>, end: Option<i64>, step: usize },
     /// `*`.
     Children,
-    /// `..`: a value and everything in it.
+    /// `..`: a value and all of its descendants.
     Descendants,
     /// `[?(…)]`.
     Filter(Box<Filter>),
@@ -24,12 +24,12 @@ pub(super) enum Step {
 pub(super) enum Filter {
     Any(Vec<Filter>),
     All(Vec<Filter>),
-    /// `!=` is the negation of `==`.
+    /// Negates a filter. Used to represent `!=` as the negation of `==`.
     Not(Box<Filter>),
     Exists(Term),
     /// True if the comparison holds for any pair of values from the two terms.
     Compare(Term, Comparison, Term),
-    /// `=~`. Holds if one of the strings matches one of the patterns.
+    /// `=~`: true if any string from the left term matches any regular expression from the right term.
     Matches(Term, Term),
 }
 
@@ -49,8 +49,9 @@ pub(super) enum Comparison {
 #[derive(Clone, Debug)]
 pub(super) enum Term {
     Literal(Value),
-    /// A path from `@`.
+    /// A path that starts at `@`, the value being filtered.
     Current(Vec<Step>),
-    /// A path from `$`, and its offset in the path text, which uniquely identifies the term.
+    /// A path that starts at `$`, the document root. The number is the term's offset in the path text, which serves as
+    /// a unique ID.
     Root(Vec<Step>, usize),
 }

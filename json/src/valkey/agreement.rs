@@ -12,7 +12,7 @@ const MAX_PATH_BYTES: usize = 128 << 10;
 /// How closely the result of a write in Redis matches its result in Valkey. Ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum RedisCompatibility {
-    /// The documents differ, or that cannot be ruled out.
+    /// The resulting documents may differ.
     None,
     /// The documents are equal, except possibly for the order of object members.
     ExceptOrder,
@@ -118,20 +118,21 @@ impl WritePlan {
         are_nested(self.locations.iter().collect())
     }
 
-    /// Returns whether one edited array is inside another. Valkey may move the inner array before changing it.
+    /// Returns whether one edited array is nested inside another. The result is then unpredictable, because Valkey may
+    /// move the inner array before changing it.
     fn has_nested_arrays(&self) -> bool {
         are_nested(self.edits.0.iter().map(|(at, _)| at).collect())
     }
 }
 
-/// Whether one location is within another one, or equal to it.
+/// Returns whether any location is equal to, or nested inside, another.
 fn are_nested(mut locations: Vec<&Location>) -> bool {
     locations.sort_by(|left, right| left.change_order(right));
     locations.windows(2).any(|two| two[0].0.starts_with(&two[1].0))
 }
 
-/// Returns whether a path is within the Valkey-specific limits. Valkey allows 20 `..` steps, and counts a step again
-/// for each branch that reaches it.
+/// Returns whether a path is certain to stay within Valkey's limits. Valkey allows 20 `..` steps, but counts a step
+/// again for each branch that reaches it, so any `..` after a branching step is assumed to exceed the limit.
 fn is_within_limits(path: &[u8]) -> bool {
     let steps = syntax::Path::parse(path).steps;
     let mut within_branches = steps.iter().skip_while(|step| !step.branches()).skip(1);

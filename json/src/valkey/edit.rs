@@ -7,19 +7,19 @@ use crate::path::Location;
 use crate::value::{Number, Value, View};
 use std::ops::Range;
 
-/// If JSON.DEL would leave an object's members in a different order in Redis, and the object is at most this large, the
-/// removal is replicated as a JSON.SET of the whole object.
+/// The maximum size of an object that is replicated whole to preserve its member order. If JSON.DEL would reorder such
+/// an object's members in Redis, the removal is replicated as a JSON.SET instead.
 const SMALL_OBJECT_BYTES: usize = 4096;
-/// The longest member name used in a generated path, because Valkey limits path length.
+/// The longest member name allowed in a generated path. Names are capped because Valkey limits path length.
 const MAX_NAME_BYTES: usize = 256;
 
 #[derive(Clone, Debug)]
 pub enum Edit {
     /// Replaces a value, unless an earlier edit has removed it.
     Replace(Value),
-    /// Adds the member that the location names.
+    /// Adds a new object member. The last step of the location is the member's name.
     Add(Value),
-    /// Removes members, and keeps the order of the others.
+    /// Removes the named members from an object, preserving the order of the remaining members.
     RemoveMembers(Vec<Value>),
     /// Appends to a string.
     Append(Value),
@@ -53,7 +53,7 @@ impl Edits {
             let (more, less) = match edit {
                 Edit::Replace(new) => (new.memory_bytes(), old()),
                 Edit::Add(new) | Edit::Insert(_, new) => (new.view().memory_bytes(), 0),
-                // The string may be shared, so it may have to be copied.
+                // Count the old string too: if it is shared, appending copies it.
                 Edit::Append(suffix) => (suffix.memory_bytes() + old(), 0),
                 _ => (0, 0),
             };
@@ -147,7 +147,8 @@ impl Edit {
     }
 }
 
-/// Returns the commands for an edit that has been applied.
+/// Returns the commands that replicate an already applied edit, or `None` if no commands behave the same in Redis and
+/// Valkey.
 fn effects(
     root: &Value,
     location: &Location,
@@ -159,7 +160,7 @@ fn effects(
         Some(vec![ReplicatedCommand { name, arguments: std::iter::once(path.clone()).chain(rest).collect() }])
     };
     let number = |number: usize| number.to_string().into_bytes();
-    // At the root, JSON.SET would remove the time to live in Valkey.
+    // Never emit JSON.SET for the root: in Valkey, that would clear the key's TTL.
     let set = || command("JSON.SET", vec![text(root.at(location).filter(|_| location.depth() > 0)?)]);
     match edit {
         // Valkey treats a slash in a new member's name as a path separator, so JSON.SET cannot add this member.
@@ -167,7 +168,7 @@ fn effects(
         Edit::Replace(_) | Edit::Add(_) => set(),
         Edit::RemoveMembers(names) => {
             let object = root.at(location)?;
-            // Redis deletes a document that JSON.DEL has emptied.
+            // Use JSON.SET if the object is now empty, because Redis deletes the key when JSON.DEL empties a document.
             let is_empty = object.as_object()?.is_empty();
             if is_empty || !keeps_order && object.memory_bytes() <= SMALL_OBJECT_BYTES {
                 return set();
@@ -193,7 +194,8 @@ fn text(value: View<'_>) -> Vec<u8> {
     text
 }
 
-/// Returns a path that names a location in Redis and Valkey, unless a name has a character that they treat differently.
+/// Returns a path that selects the given location in both Redis and Valkey. Returns `None` if a member name is too long
+/// or contains a character that the two servers treat differently.
 fn portable_path(edges: &[Value]) -> Option<Vec<u8>> {
     let mut path = b"$".to_vec();
     for edge in edges {

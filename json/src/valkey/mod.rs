@@ -1,7 +1,7 @@
 //! Paths and writes with the semantics of Valkey's JSON module, where these differ from Redis.
 //!
-//! A write has two phases. A [`Write`] is *planned* without changing the document, which gives its [`Edit`]s and the results
-//! for the reply. Then the edits are applied, which cannot fail.
+//! A write has two phases. First, the [`Write`] is *planned*, which computes its [`Edit`]s and the results for the
+//! reply without changing the document. Then the edits are applied. Only planning can fail.
 
 mod agreement;
 mod edit;
@@ -73,7 +73,7 @@ pub enum Error {
     PathTooDeep,
     #[error("ERROR Cannot insert a member into a non-object value")]
     MemberOfNonObject,
-    /// Occurs only when replaying a write that Valkey logged.
+    /// The write has an undefined result in Valkey. Occurs only when replaying a write that Valkey logged.
     #[error(
         "ERR the result of this write in Valkey is undefined, because it moves an array that it also changes"
     )]
@@ -99,7 +99,7 @@ impl Error {
         )
     }
 
-    /// Whether the command could succeed with another document.
+    /// Returns whether the same command could succeed on a different document.
     pub fn depends_on_document(self) -> bool {
         use Error::*;
         matches!(

@@ -80,7 +80,8 @@ impl<'a> Parser<'a> {
         }
         while !self.rest.is_empty() {
             self.step(steps)?;
-            // After a branching step, the remainder is parsed as if it were a complete path.
+            // After a step that can match several values, the remainder is parsed like a complete path, so it may start
+            // with `$` or a dot.
             if steps.last().is_some_and(Step::branches) {
                 if self.eat("$") {
                     steps.push(Step::OnlyRoot);
@@ -176,7 +177,7 @@ impl<'a> Parser<'a> {
         Ok(if names.len() == 1 { self.name_step(names.remove(0)) } else { Step::Names(names) })
     }
 
-    /// Reads what follows the first colon.
+    /// Parses the rest of a slice, after the first colon.
     fn slice(&mut self, start: i64) -> Parsed<Step> {
         let end = if self.rest.starts_with([':', ']']) { None } else { Some(self.integer()?) };
         let step = if self.eat_spaced(":") && !self.rest.starts_with(']') { self.integer()? } else { 1 };
@@ -184,7 +185,7 @@ impl<'a> Parser<'a> {
         if step == 0 { Err(Error::ZeroStep) } else { Ok(Step::Slice { start, end, step }) }
     }
 
-    /// As in Valkey, a number that is too large wraps around.
+    /// Parses a signed integer. As in Valkey, the value wraps around on overflow.
     fn integer(&mut self) -> Parsed<i64> {
         let sign = if !self.eat("+") && self.eat("-") { -1 } else { 1 };
         let append = |sum: i64, digit: u8| sum.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
@@ -203,7 +204,7 @@ impl<'a> Parser<'a> {
         (text, end.is_some())
     }
 
-    /// Reads what follows an opening double quote.
+    /// Parses the rest of a JSON string, after the opening double quote.
     fn json_string(&mut self) -> Parsed<Value> {
         match self.until('"') {
             (text, true) => literal(&format!("\"{text}\"")),
@@ -225,14 +226,14 @@ impl<'a> Parser<'a> {
         Ok(name.as_str().into())
     }
 
-    /// Reads what follows `[?`.
+    /// Parses the rest of a filter step, after `[?`.
     fn filter_step(&mut self) -> Parsed<Step> {
         self.expect("(")?;
         let filter = self.parenthesized()?;
         self.expect_spaced("]").map(|()| Step::Filter(filter))
     }
 
-    /// Reads what follows an opening parenthesis.
+    /// Parses the rest of a parenthesized filter expression, after the `(`.
     fn parenthesized(&mut self) -> Parsed<Filter> {
         self.nesting += 1;
         if self.nesting > MAX_NESTING {
@@ -286,7 +287,8 @@ impl<'a> Parser<'a> {
         Ok(Filter::Compare(subject, self.comparison()?, self.operand()?))
     }
 
-    /// Reads a comparison with the operand on the left, including its `@`.
+    /// Parses the start of a comparison such as `1 < @`, up to and including the `@`. The returned operator is
+    /// reversed, as if `@` were on the left.
     fn before_current(&mut self) -> Parsed<(Comparison, Operand)> {
         let (operand, comparison) = (self.operand()?, self.comparison()?);
         self.expect("@").map(|()| (comparison.reversed(), operand))
@@ -303,14 +305,14 @@ impl<'a> Parser<'a> {
         self.expect_spaced("]").map(|()| Some(name))
     }
 
-    /// Reads what follows `@.name[`.
+    /// Parses the index and closing bracket after `@.name[`.
     fn element(&mut self, name: Value) -> Parsed<Subject> {
         self.skip_spaces();
         let index = self.integer()?;
         self.expect("]").map(|()| Subject::Element(name, index))
     }
 
-    /// Reads what follows `@.name[?`.
+    /// Parses the rest of a nested filter, after `@.name[?`.
     fn any_element(&mut self, name: Value) -> Parsed<Filter> {
         self.expect("(")?;
         let (comparison, operand) =
@@ -348,7 +350,7 @@ impl<'a> Parser<'a> {
         value.map(Operand::Literal)
     }
 
-    /// Reads a path in a filter. Its brackets contain only numbers and quoted names.
+    /// Parses a `$` path used as a filter operand. Brackets in such a path may contain only numbers and quoted names.
     fn inner_path(&mut self) -> Parsed<Path> {
         let start = self.rest;
         loop {

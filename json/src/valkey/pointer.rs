@@ -1,12 +1,12 @@
-//! Emulates how Valkey's JSON.SET writes through JSON Pointers (RFC 6901). This is observable when an earlier write
-//! changes a match's parent, and when a new member's name contains `/` or `~`.
+//! Emulates how Valkey's JSON.SET writes through JSON Pointers (RFC 6901). The use of pointers affects the result in
+//! two cases: when an earlier write changes a match's parent, and when a new member's name contains `/` or `~`.
 
 use super::Error;
 use crate::path::{Budget, Location};
 use crate::value::{Names, Number, Value, View};
 
-/// Resolves `location` as a JSON Pointer in a document that has since changed. A pointer does not distinguish the name
-/// `"0"` from the index 0.
+/// Resolves `location` as a JSON Pointer in a document that has changed since the location was found. Unlike a
+/// location, a pointer does not distinguish the name `"0"` from the index 0.
 pub(super) fn resolve(root: &Value, location: &Location) -> Option<Location> {
     let (mut value, mut edges) = (root.view(), Vec::new());
     for edge in &location.0 {

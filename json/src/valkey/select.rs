@@ -10,9 +10,9 @@ use foldhash::HashSet;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SearchMode {
     Read,
-    /// Looking up a name in a non-object is an error.
+    /// JSON.DEL: unlike in `Read`, looking up a name in a non-object is an error.
     Delete,
-    /// Like `Delete`, but also records missing members.
+    /// JSON.SET: like `Delete`, but also records missing members so that they can be created.
     Set,
 }
 
@@ -21,7 +21,7 @@ pub(super) struct SearchMatches<'a> {
     pub matches: Vec<(View<'a>, Vec<Edge<'a>>)>,
     /// Each object that lacks the path's final member, paired with that member's name.
     pub missing: Vec<(Location, Value)>,
-    /// The error that has ended the search. The matches before it are kept.
+    /// The error that ended the search, if any. Matches found before the error are kept.
     pub error: Option<Error>,
 }
 
@@ -129,7 +129,7 @@ impl<'a> Search<'a, '_> {
             (Step::Index(index), View::Array(array)) => {
                 self.element(value, from_start(*index, array.len()), rest)
             }
-            // Valkey skips an index that is out of range, unless the array is empty.
+            // Valkey skips out-of-range indices, except that a non-negative index into an empty array is an error.
             (Step::Indices(indices), View::Array(array)) => {
                 self.budget.steps.spend(indices.len())?;
                 let len = array.len() as i64;
@@ -210,8 +210,8 @@ impl<'a> Search<'a, '_> {
         result
     }
 
-    /// Returns the indices of the elements that pass a filter. A non-array value is treated as a one-element array.
-    /// The results of `||` are in the order of its operands.
+    /// Returns the indices of the elements that pass a filter. A non-array value is treated as a one-element array. For
+    /// `a || b`, the elements that pass `a` come first, regardless of their order in the array.
     fn passing(&mut self, filter: &Filter, value: View<'a>) -> Result<Vec<usize>, Error> {
         self.budget.steps.spend(1 + value.as_array().map_or(0, |array| array.len()))?;
         let mut passing = Vec::new();
@@ -259,7 +259,8 @@ impl<'a> Search<'a, '_> {
         Ok(passing)
     }
 
-    /// Returns the values that are compared for one candidate.
+    /// Evaluates the `@` side of a comparison for `candidate`, the value being filtered, and returns the values to
+    /// compare.
     fn subjects(
         &mut self,
         subject: &Subject,
@@ -303,7 +304,7 @@ fn candidates(value: View<'_>) -> impl Iterator<Item = (usize, View<'_>)> {
     value.elements().into_iter().flatten().chain(itself).enumerate()
 }
 
-/// Resolves an index that counts from the end. The result may be out of range.
+/// Resolves a possibly negative index, which counts from the end. The result may be out of range.
 pub(super) fn from_start(index: i64, len: usize) -> i64 {
     if index < 0 { index + len as i64 } else { index }
 }

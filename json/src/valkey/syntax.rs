@@ -6,8 +6,8 @@ use std::cmp::Ordering;
 
 /// A parsed Valkey path.
 ///
-/// Valkey parses a path while evaluating it, so a syntax error is reported only if the search reaches it. Parsing
-/// therefore never fails here: an error becomes the last step.
+/// Valkey parses a path while evaluating it, so a syntax error is reported only if evaluation gets that far. To match
+/// this behavior, parsing never fails here: a syntax error is stored as a final `Step::Fail`.
 #[derive(Clone, Debug)]
 pub struct Path {
     pub(super) steps: Vec<Step>,
@@ -16,7 +16,7 @@ pub struct Path {
 
 #[derive(Clone, Debug)]
 pub(super) enum Step {
-    /// `.name` or `['name']`. JSON.SET adds a missing member if it `is_last`.
+    /// `.name` or `['name']`. JSON.SET creates a missing member only if `is_last` is true.
     Name {
         name: Value,
         is_last: bool,
@@ -41,7 +41,7 @@ pub(super) enum Step {
     Filter(Filter),
     /// Fails with this error unless the value is an array.
     OnlyArray(Error),
-    /// A `$` that is not at the beginning.
+    /// A `$` in the middle of a path. Fails unless the current value is the root.
     OnlyRoot,
     Fail(Error),
 }
@@ -50,7 +50,7 @@ pub(super) enum Step {
 pub(super) enum Filter {
     Any(Vec<Filter>),
     All(Vec<Filter>),
-    /// `@.name`.
+    /// `@.name`: true if the member exists.
     Has(Value),
     Compare(Subject, Comparison, Operand),
 }
@@ -117,7 +117,7 @@ impl Path {
         Path { is_legacy: false, ..self }
     }
 
-    /// Whether the text names the whole document, so that JSON.SET and JSON.DEL replace or delete the key.
+    /// Returns whether `text` is the root path, for which JSON.SET replaces the key and JSON.DEL deletes it.
     pub fn is_root(text: &[u8]) -> bool {
         matches!(text, b"$" | b".")
     }

@@ -9,7 +9,8 @@ use crate::path::{Budget, Location, SetMode};
 use crate::value::{MAX_DEPTH, Number, Operator, Value, View};
 use std::ops::Range;
 
-/// Valkey stores floating-point results with 17 digits, so whole numbers below this limit have no exponent.
+/// The magnitude below which a whole floating-point sum becomes an integer. Valkey formats results with 17 significant
+/// digits, so smaller whole numbers have no exponent.
 const PLAIN_DIGITS_LIMIT: f64 = 1e17;
 /// 2 to the power of 63.
 const INTEGER_LIMIT: f64 = -(i64::MIN as f64);
@@ -31,7 +32,7 @@ pub enum Operation<'a> {
     Multiply(Number),
     Toggle,
     AppendText(&'a [u8]),
-    /// Inserts values before an index, or else at the end.
+    /// Inserts values before the given index, or appends them if the index is `None`.
     Insert(Option<i64>, Vec<&'a [u8]>),
     Pop(i64),
     Trim(i64, i64),
@@ -41,7 +42,8 @@ pub enum Operation<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Limits {
     OfClients,
-    /// Valkey has run the write already, so it must have the same result here, or fail.
+    /// For replaying a write that Valkey has already executed. The write must either produce the same result here or
+    /// fail.
     OfReplay,
 }
 
@@ -54,7 +56,7 @@ pub struct WritePlan {
     pub results: Vec<Option<Value>>,
     /// The number of values that are deleted or cleared.
     pub count: usize,
-    /// NX or XX has prevented the write.
+    /// Whether the write was skipped because its NX or XX condition was not met.
     pub is_prevented: bool,
     pub is_legacy: bool,
     /// The matches, without duplicates.
@@ -138,8 +140,8 @@ impl WritePlan {
         let new = limits.parse(text, depth.unwrap_or(0))?;
         self.edits.0.extend(self.locations.iter().map(|at| (at.clone(), Edit::Replace(new.clone()))));
         let Some((name, inner)) = tokens.split_first() else { return Ok(()) };
-        // If there is exactly one match, Valkey swaps the new value with it instead of copying. Any members added
-        // afterward therefore receive the match's old value.
+        // Emulate a Valkey quirk: with exactly one match, Valkey swaps the new value into place instead of copying it.
+        // Any members added afterward therefore receive the match's old value.
         let swapped = if let [only] = &self.locations[..] { root.at(only) } else { None };
         if swapped.is_some_and(|old| old.depth() + depth.unwrap_or(0) > limits.max_depth()) {
             return Err(Error::DocumentTooDeep);
@@ -165,7 +167,7 @@ impl WritePlan {
         let mut locations: Vec<_> = self.locations.iter().filter(|at| at.depth() > 0).cloned().collect();
         self.count = locations.len();
         Location::keep_outermost(&mut locations);
-        // Sorting deepest first groups the members of each object, and no removal shifts a later location.
+        // Sort deepest first, so that the members of each object are adjacent and no removal shifts a later location.
         locations.sort_by_key(|location| std::cmp::Reverse(location.depth()));
         for mut parent in locations {
             let Some(edge) = parent.0.pop() else { continue };
@@ -188,7 +190,7 @@ impl WritePlan {
         self.count = self.edits.0.len();
     }
 
-    /// Plans an operation that applies to the matches of one type.
+    /// Plans an operation that applies only to matches of a particular JSON type, such as numbers or arrays.
     fn change_each(
         &mut self,
         operation: &Operation<'_>,
@@ -312,7 +314,7 @@ fn before_zero(text: &str) -> &str {
     text.split('\0').next().unwrap_or_default()
 }
 
-/// Returns the elements that JSON.ARRTRIM keeps. Its indices do not count from the end.
+/// Returns the range of elements that JSON.ARRTRIM keeps. Unlike in Redis, negative indices do not count from the end.
 pub(super) fn kept(start: i64, stop: i64, len: usize) -> Range<usize> {
     let (start, end) = (start.max(0), stop.saturating_add(1).min(len as i64));
     if start < end { start as usize..end as usize } else { 0..0 }
@@ -330,7 +332,7 @@ pub(super) fn cleared(value: View<'_>) -> Option<Value> {
     }
 }
 
-/// A sum of integers that overflows becomes a double.
+/// Adds two numbers. If an integer sum overflows, the result is a double.
 fn add(left: Number, right: Number) -> Result<Number, Error> {
     let exact = left.apply(Operator::Add, right).ok().filter(|sum| matches!(sum, Number::Int(_)));
     exact.or_else(|| stored(left.as_f64() + right.as_f64(), PLAIN_DIGITS_LIMIT)).ok_or(Error::SumOverflow)
@@ -344,7 +346,8 @@ fn multiply(left: Number, right: Number) -> Result<Number, Error> {
     }
 }
 
-/// Converts a result for storage. It becomes an integer if it is whole and its magnitude is below `limit`.
+/// Converts an arithmetic result to a `Number`, or returns `None` if it is not finite. A whole result with a magnitude
+/// below `limit` becomes an integer.
 fn stored(result: f64, limit: f64) -> Option<Number> {
     let is_integer = result.fract() == 0.0 && result.abs() < limit;
     result.is_finite().then_some(if is_integer { Number::Int(result as i64) } else { Number::Float(result) })

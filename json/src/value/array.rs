@@ -1,8 +1,9 @@
 //! JSON arrays. A short array is a single leaf and a long array is a tree of leaves, so any change takes logarithmic
 //! time.
 //!
-//! A change within one leaf is made in place, and a leaf that has grown keeps some spare room. Nodes are split when they are
-//! full, and removed when they are empty.
+//! A leaf either holds `Value`s or is *packed*, meaning that it stores numbers of a single type as raw bytes. A change
+//! within one leaf is made in place, and a leaf that has grown keeps some spare capacity. Nodes are split when full and
+//! removed when empty.
 
 use super::block::{self, Block, Size};
 use super::packed::PackedType;
@@ -13,14 +14,14 @@ use triomphe::Arc;
 
 /// Maximum number of values in a leaf, chosen so that a full leaf takes 1024 bytes.
 const MAX_ITEMS: usize = 63;
-/// Maximum length of a packed leaf, chosen so that a vector embedding fits in one block.
+/// Maximum number of elements in a packed leaf, chosen so that a vector embedding fits in one allocation.
 const MAX_PACKED: usize = 4096;
 const MAX_PARTS: usize = 64;
 
 /// A non-empty child of a branch node.
 #[derive(Clone)]
 pub(super) struct BranchChild {
-    /// The number of elements in this part and those before it.
+    /// The total number of elements in this child and its preceding siblings.
     end: usize,
     pub array: Value,
 }
@@ -99,8 +100,8 @@ impl<'a> Array<'a> {
     }
 }
 
-/// Finds the child that contains `index` (the last child if out of range). Returns its position and the index of its
-/// first element.
+/// Finds the child that contains element `index`, or the last child if `index` is out of range. Returns the child's
+/// position in `parts` and the index of its first element.
 fn locate(parts: &[BranchChild], index: usize) -> (usize, usize) {
     let at = parts.partition_point(|part| part.end <= index).min(parts.len() - 1);
     (at, at.checked_sub(1).map_or(0, |before| parts[before].end))
@@ -128,7 +129,7 @@ impl<'a> Iterator for Leaf<'a> {
     }
 }
 
-/// The elements of an array.
+/// An iterator over the elements of an array.
 #[derive(Clone)]
 pub struct Elements<'a> {
     array: Array<'a>,
@@ -180,8 +181,8 @@ impl Value {
     pub fn update_element<R>(&mut self, index: usize, change: impl FnOnce(&mut Value) -> R) -> Option<R> {
         let mut misfit = None;
         let result = update(self, index, &mut misfit, change);
-        // The new value does not fit the packed leaf, which may have to be split. Splice it in from the root, so that
-        // all leaves stay at the same depth.
+        // If the new value does not fit the packed leaf's number type, the leaf may have to be split. Splice the value
+        // in from the root, so that all leaves stay at the same depth.
         if let Some(element) = misfit {
             self.splice(index..index + 1, &[element]);
         }
@@ -221,7 +222,8 @@ fn update<R>(
     }
 }
 
-/// Replaces a range within a single leaf, if the result fits and is not empty. Returns whether it succeeded.
+/// Tries to replace a range without restructuring the tree. Returns false if the range spans several leaves, the new
+/// elements do not fit the leaf, or the leaf would become empty.
 fn splice_in_place(node: &mut Value, range: Range<usize>, new: &[Value]) -> bool {
     let old_len = Array(node).len();
     let new_len = old_len - range.len() + new.len();
@@ -325,7 +327,7 @@ fn branches(mut nodes: Vec<Value>) -> Vec<Value> {
     nodes.chunks_mut(len).map(|piece| branch(parts(piece))).collect()
 }
 
-/// Concatenates arrays that are not empty.
+/// Concatenates non-empty arrays by building a tree over them.
 fn join(mut nodes: Vec<Value>) -> Value {
     while nodes.len() > 1 {
         nodes = branches(nodes);
@@ -339,7 +341,7 @@ fn join(mut nodes: Vec<Value>) -> Value {
     root
 }
 
-/// Splices a subtree, and returns the nodes that replace `node`. They are no taller than `node`.
+/// Replaces a range of elements in the subtree `node`. Returns zero or more replacement nodes, none taller than `node`.
 fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value> {
     let mut items = match &mut node.0 {
         Node::Items(len, _, items) => block::take(items, *len),

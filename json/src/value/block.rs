@@ -62,7 +62,7 @@ pub(super) fn set_header<H: Clone, T: Clone>(block: &mut Block<H, T>, header: H)
     block.with_arc_mut(|arc| *Arc::get_mut(arc).expect("the block has one owner").header_mut() = header);
 }
 
-/// Replaces a range of the first `len` items by `added` items, which `fill` writes.
+/// Replaces `range` with `added` new items, which `fill` initializes. `len` is the number of items in use.
 ///
 /// Items after `len` are spare capacity. A block that is too small or more than half empty is reallocated with 25%
 /// spare capacity, up to `max_len` items.
@@ -101,7 +101,8 @@ fn resize<H: Clone, T: Clone + Default>(block: &mut Block<H, T>, capacity: usize
     });
 }
 
-/// Returns the first `len` items of a block that is about to be dropped, in a vector with room for one more.
+/// Moves the first `len` items out of a block that is about to be dropped, or clones them if the block is shared. The
+/// returned vector has capacity for one more item.
 pub(super) fn take<H, T: Clone + Default>(block: &mut Block<H, T>, len: u8) -> Vec<T> {
     let len = usize::from(len);
     let mut items = Vec::with_capacity(len + 1);

@@ -11,7 +11,7 @@ const MAX_SHARED_BYTES: usize = 64;
 
 /// Decides which blocks [`Value::defragment`] moves, and when it stops.
 pub trait BlockMover {
-    /// Returns whether the block that contains `content` must move.
+    /// Returns whether the block that contains `content` should be reallocated to reduce fragmentation.
     fn must_move<T>(&mut self, content: &T, block_bytes: usize) -> bool;
 
     fn is_exhausted(&self) -> bool;
@@ -76,8 +76,8 @@ impl Value {
 
     /// Defragments the unshared blocks. Returns the position to resume from if `mover` runs out of budget.
     ///
-    /// A position is the total [memory](Value::memory_bytes) of all preceding values, so finished subtrees can be
-    /// skipped without visiting them. Start at position 0.
+    /// A position is the total [size in bytes](Value::memory_bytes) of all preceding values, so finished subtrees can
+    /// be skipped without visiting them. Pass 0 as `from` on the first call.
     pub fn defragment(&mut self, mover: &mut impl BlockMover, from: usize) -> Option<usize> {
         if from == 0 {
             self.move_own_blocks(mover);
@@ -129,7 +129,7 @@ fn defragment_all<'a>(
     mover: &mut impl BlockMover,
     from: usize,
 ) -> Option<usize> {
-    // Position 0 refers to the parent.
+    // Children start at position 1, because position 0 refers to the parent.
     let mut start = 1;
     for child in children {
         let end = start + child.memory_bytes();

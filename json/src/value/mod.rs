@@ -1,5 +1,5 @@
-//! `Value`: a copy-on-write JSON value in 16 bytes. Clones share all blocks, and a change copies only the shared blocks
-//! along its path.
+//! `Value`: a 16-byte, copy-on-write JSON value. Heap data lives in reference-counted *blocks*, which clones share. A
+//! change copies only the shared blocks between the root and the changed value.
 
 mod block;
 mod recent;
@@ -28,7 +28,7 @@ use triomphe::Arc;
 /// Maximum nesting depth of the arrays and objects that commands create.
 pub const MAX_DEPTH: usize = 127;
 const MAX_SHORT_BYTES: usize = 14;
-/// Minimum length at which an appended string gets spare capacity. Shorter strings are copied on every append.
+/// The length from which appending to a string reserves spare capacity. Shorter strings are copied on every append.
 const MIN_GROWING_BYTES: usize = 1024;
 
 #[derive(Clone, Default)]
@@ -42,26 +42,29 @@ enum Node {
     Null,
     Bool(bool),
     Int(i64),
-    /// Larger than `i64::MAX`.
+    /// An integer greater than `i64::MAX`.
     UInt(u64),
-    /// Finite.
+    /// A double that is neither infinite nor NaN.
     Float(f64),
-    /// A string with its length. All strings are UTF-8.
+    /// A short string stored inline, with its length. Every string variant holds valid UTF-8.
     Short(u8, [u8; MAX_SHORT_BYTES]),
     Text(Block<(), u8>),
-    /// A long string that was appended to, with its length. The rest of the block is spare room.
+    /// A long string that has been appended to. The first field is its length, and the rest of the block is spare
+    /// capacity.
     Growing(Size, Block<(), u8>),
     EmptyArray,
-    /// An array, or a leaf of a long one, with its length. The rest of the block is spare room.
+    /// A short array, or one leaf of a long array. The first field is the element count, and the rest of the block is
+    /// spare capacity.
     Items(u8, Size, Block<(), Value>),
-    /// Like `Items`, but packed, for numbers of a single type.
+    /// Like `Items`, but stores numbers of a single type as raw bytes.
     Packed(packed::PackedType, u16, Block<(), u8>),
-    /// A long array.
+    /// A branch node in the tree that represents a long array.
     Branch(Size, Arc<Vec<array::BranchChild>>),
     EmptyObject,
-    /// An object with its length. Its names are in a block that similar objects share.
+    /// A small object. The first field is the member count. The names are in a separate block, which objects with the
+    /// same names can share.
     Record(u8, Size, Block<shape::Shape, Value>),
-    /// An object with many members, or a long name.
+    /// An object with too many members, or too long a member name, for `Record`.
     WideObject(Size, Arc<wide::WideObject>),
 }
 
@@ -70,7 +73,7 @@ impl Value {
     pub const EMPTY_ARRAY: Value = Value(Node::EmptyArray);
     pub const EMPTY_OBJECT: Value = Value(Node::EmptyObject);
 
-    /// Requires: `text` is UTF-8.
+    /// Creates a string value. Requires: `text` is valid UTF-8.
     #[inline]
     pub(crate) fn from_utf8(text: &[u8]) -> Value {
         if text.len() > MAX_SHORT_BYTES {
@@ -133,7 +136,7 @@ impl Value {
         Some(len)
     }
 
-    /// Returns a copy of this string with `suffix` appended. A long result gets one eighth of spare capacity.
+    /// Returns a copy of this string with `suffix` appended. A long result gets 12.5% spare capacity.
     fn joined(&self, suffix: &str) -> Option<Value> {
         let View::String(text) = self.view() else { return None };
         let len = text.len() + suffix.len();

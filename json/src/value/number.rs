@@ -6,9 +6,9 @@ use std::cmp::Ordering;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Number {
     Int(i64),
-    /// Larger than `i64::MAX`.
+    /// An integer greater than `i64::MAX`.
     UInt(u64),
-    /// Finite.
+    /// A double that is neither infinite nor NaN.
     Float(f64),
 }
 

@@ -1,5 +1,5 @@
-//! JSON objects. Members are kept in insertion order, except that Redis moves the last member into a removed member's
-//! position.
+//! JSON objects. Members are kept in insertion order, except that a Redis-style removal moves the last member into the
+//! vacated position.
 
 use super::array::{self, Array, Elements};
 use super::block::{self, Block, Size};
@@ -80,7 +80,7 @@ impl<'a> Object<'a> {
     }
 }
 
-/// The names and values of an object.
+/// An iterator over an object's members, as `(name, value)` pairs.
 pub struct Members<'a>(MembersRepr<'a>);
 
 enum MembersRepr<'a> {
@@ -101,8 +101,8 @@ impl<'a> Iterator for Members<'a> {
 }
 
 impl Value {
-    /// Creates an object from encoded [`Names`], and leaves nulls in `values`. If a name is repeated, the last value
-    /// wins.
+    /// Creates an object from encoded [`Names`], moving the values out of `values` and leaving nulls behind. If a name
+    /// is repeated, the last value wins.
     pub(crate) fn object(names: &[u8], values: &mut [Value]) -> Value {
         if values.is_empty() {
             return Value::EMPTY_OBJECT;
@@ -143,7 +143,7 @@ impl Value {
         }
     }
 
-    /// Adds members, given as for [`Value::object`]. Does nothing unless this is an object.
+    /// Appends members, taking the same arguments as [`Value::object`]. Does nothing unless `self` is an object.
     ///
     /// Requires: the names are UTF-8, distinct, and not already in the object.
     pub(crate) fn add_members(&mut self, names: &[u8], values: &mut [Value]) {
@@ -174,7 +174,8 @@ impl Value {
         }
     }
 
-    /// Removes members, and keeps the order of the others, as Valkey does. Takes time in proportion to the size of the object.
+    /// Removes the named members while preserving the order of the rest, as Valkey does. Takes time linear in the size
+    /// of the object.
     pub(crate) fn remove_members_in_order(&mut self, names: &[Value]) {
         /// With at least this many removals, rebuilding a large object is faster than renumbering its members after
         /// each one.
@@ -196,7 +197,7 @@ impl Value {
         *self = Value::object(&list(names).0, &mut values);
     }
 
-    /// Removes a member, and returns whether there was one.
+    /// Removes a member and moves the last member into its position, as Redis does. Returns whether the member existed.
     pub fn remove_member(&mut self, name: &[u8]) -> bool {
         let Some(position) = Object(self).position(name) else { return false };
         let last = Object(self).len() - 1;

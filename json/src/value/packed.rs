@@ -14,7 +14,7 @@ pub enum FloatType {
 }
 
 impl FloatType {
-    /// Returns the nearest number of this type, which may be infinite.
+    /// Rounds `value` to this precision. The result is infinite if `value` is out of range.
     #[inline]
     pub fn round(self, value: f64) -> f64 {
         match self {
@@ -43,7 +43,7 @@ pub(crate) enum PackedType {
 }
 
 impl PackedType {
-    /// Returns the narrowest kind that holds all items, if there is one.
+    /// Returns the narrowest type that represents every item exactly, or `None` if the items cannot be packed.
     pub(crate) fn of(items: &[Value]) -> Option<PackedType> {
         match items.first()?.0 {
             Node::Int(_) => PackedType::of_integers(items),
@@ -136,7 +136,7 @@ impl PackedType {
         }
     }
 
-    /// Returns the first element of `bytes`.
+    /// Decodes the first element in `bytes`, or returns `None` if `bytes` is too short.
     #[inline]
     pub(crate) fn read(self, bytes: &[u8]) -> Option<Number> {
         Some(match self {

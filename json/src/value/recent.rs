@@ -9,12 +9,12 @@ use std::cell::RefCell;
 use std::hash::BuildHasher;
 
 const CACHE_ENTRIES: usize = 2048;
-/// Strings longer than this use a smaller cache, because a cache keeps its blocks alive after their documents are
-/// deleted.
+/// Strings longer than this use a separate cache with fewer entries. This limits wasted memory, because a cache keeps
+/// strings alive after their documents are deleted.
 const MAX_TEXT_BYTES: usize = 256;
-/// Longer strings are not shared.
+/// Maximum length of an interned string.
 const MAX_LONG_TEXT_BYTES: usize = 32 << 10;
-/// Longer lists of names are not shared.
+/// Maximum size of an interned list of member names.
 const MAX_NAMES_BYTES: usize = 4096;
 
 #[derive(Clone, Default)]
@@ -32,7 +32,8 @@ thread_local! {
 }
 
 impl InternCache {
-    /// Returns a block containing `bytes`. On a cache miss, returns `None` unless `is_valid` returns true.
+    /// Returns a block containing `bytes`, from the cache if possible. Calls `is_valid` only on a cache miss, and
+    /// returns `None` if that check fails.
     #[inline]
     fn share(&mut self, bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {
         let hash = FixedState::default().hash_one(bytes);

@@ -5,12 +5,13 @@ use super::recent;
 
 pub(super) type Shape = Block<(), u8>;
 
-/// Maximum number of names in a shape. Lookup is a linear search.
+/// Maximum number of names in a shape, kept small because lookup is a linear search.
 pub(super) const MAX_NAMES: usize = 254;
-/// Marks a long name, whose length follows in 8 bytes. Shapes never contain long names.
+/// The length byte that marks a long name, whose actual length is in the next 8 bytes. Long names occur in `Names`, but
+/// never in a shape.
 const LONG: u8 = u8::MAX;
 
-/// A list of names that is being built.
+/// A growable list of member names, each prefixed with its length.
 #[derive(Default)]
 pub(crate) struct Names(pub Vec<u8>);
 
@@ -27,7 +28,7 @@ impl Names {
     }
 }
 
-/// Reads the bytes of [`Names`] or of a shape.
+/// An iterator over the names encoded in [`Names`] or in a shape.
 #[derive(Clone)]
 pub(super) struct NameIter<'a>(pub &'a [u8]);
 
@@ -65,7 +66,7 @@ pub(super) fn are_short(names: &[u8]) -> bool {
     NameIter(names).all(|name| name.len() < usize::from(LONG))
 }
 
-/// Returns the position of a name, and the name as it is stored.
+/// Finds `name`, and returns its position and the copy stored in the shape.
 #[inline]
 pub(super) fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8])> {
     // Comparing the last byte first rejects most names without calling `memcmp`.
@@ -74,12 +75,12 @@ pub(super) fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8]
 
 /// Returns a copy of `shape` with `names` appended.
 ///
-/// Requires: the names are new and [short](are_short).
+/// Requires: the names are [short](are_short) and not already in `shape`.
 pub(super) fn extended(shape: &Shape, names: &[u8]) -> Shape {
     recent::valid_names(&[&shape.slice, names].concat())
 }
 
-/// Returns a shape in which the last name has taken the place of the one at `position`.
+/// Returns a copy of `shape` with the name at `position` removed and the last name moved into its place.
 pub(super) fn swap_removed(shape: &Shape, position: usize) -> Shape {
     let mut names = NameIter(&shape.slice);
     let removed_bytes = names.nth(position).map_or(0, |name| 1 + name.len());

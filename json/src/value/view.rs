@@ -8,7 +8,7 @@ pub enum View<'a> {
     Null,
     Bool(bool),
     Number(Number),
-    /// UTF-8.
+    /// Always valid UTF-8.
     String(&'a [u8]),
     Array(Array<'a>),
     Object(Object<'a>),
@@ -79,7 +79,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// The order of members does not matter.
+/// Compares by content, ignoring the order of object members.
 impl PartialEq for View<'_> {
     fn eq(&self, other: &Self) -> bool {
         match (*self, *other) {

@@ -1,4 +1,5 @@
-//! `WideObject`: a large object. Its names and values are two arrays, and a hash table finds the position of a name.
+//! `WideObject`: a large JSON object, stored as parallel arrays of names and values. A hash table maps each name to its
+//! position in the arrays.
 
 use super::array::Array;
 use super::{Value, View};
@@ -6,7 +7,7 @@ use foldhash::fast::RandomState;
 use std::hash::BuildHasher;
 use triomphe::Arc;
 
-/// Number of buckets per segment. Clones share the table's segments until they change them.
+/// Number of buckets per hash table segment. Segments are shared between clones and copied on write.
 const SEGMENT_LEN: usize = 1024;
 const FREE: u32 = 0;
 
@@ -17,9 +18,9 @@ pub(super) struct WideObject {
     pub table: NameIndex,
 }
 
-/// Maps member names to positions, using open addressing with linear probing. A bucket is [`FREE`], or holds a position
-/// plus 1 in the bits of `mask`. Its other bits come from the name's hash, so a lookup rarely reads a non-matching
-/// name.
+/// Maps member names to positions, using open addressing with linear probing. A bucket is either [`FREE`] or holds
+/// `position + 1` in the bits selected by `mask`. The remaining bits hold part of the name's hash, so a lookup rarely
+/// has to read a non-matching name.
 #[derive(Clone)]
 pub(super) struct NameIndex {
     pub segments: Vec<Arc<Vec<u32>>>,
@@ -57,13 +58,14 @@ impl NameIndex {
         self.set(bucket, entry);
     }
 
-    /// Requires: the name is not already in the table.
+    /// Maps `name` to `position`. Requires: the name is not already in the table.
     fn insert(&mut self, name: &[u8], position: usize) {
         let hash = self.hash(name);
         self.put(self.probe(hash, |_| false).0, hash, position);
     }
 
-    /// Returns the bucket and the member position that `is_match` accepts, or else a free bucket for this hash.
+    /// Probes for an entry whose position satisfies `is_match`. Returns `(bucket, Some(position))` if one is found, or
+    /// `(first free bucket, None)` otherwise.
     fn probe(&self, hash: usize, is_match: impl Fn(usize) -> bool) -> (usize, Option<usize>) {
         let mut bucket = hash & self.mask;
         loop {
@@ -128,7 +130,7 @@ impl WideObject {
         self.table.probe(self.table.hash(name), |position| self.name(position) == name).1
     }
 
-    /// Requires: no member has this name.
+    /// Appends a member. Requires: no member has this name.
     pub(super) fn push(&mut self, name: &[u8], value: Value) {
         let len = self.len();
         self.names.splice(len..len, &[Value::from_utf8(name)]);
@@ -157,7 +159,7 @@ impl WideObject {
         }
     }
 
-    /// Removes a member, and moves all later ones up.
+    /// Removes a member, and shifts all later members to close the gap.
     pub(super) fn shift_remove(&mut self, position: usize) {
         self.free(self.bucket_of(position).0);
         for array in [&mut self.names, &mut self.values] {

@@ -11,7 +11,7 @@ const MEASURED_BYTES: usize = 48 << 20;
 /// The typical memory that compression itself needs on a node: the dictionary, and an encoder with its tables and buffer.
 const NODE_OVERHEAD_BYTES: u64 = 224 << 10;
 
-/// Measures strings exactly as a server with this dictionary would store them.
+/// Computes the exact size that strings would have in a server using a given dictionary.
 pub struct SizeMeter(Codec);
 
 impl SizeMeter {
@@ -27,7 +27,8 @@ impl SizeMeter {
 
 /// A weighted random sample of limited size (Efraimidis-Spirakis).
 pub struct Reservoir<T> {
-    /// Items and their sizes, by a random rank that tends to be lower for a greater weight.
+    /// The items and their sizes, keyed by a random rank. Heavier items tend to get lower ranks, and the lowest ranks
+    /// are kept.
     items: BTreeMap<u64, (T, usize)>,
     bytes: usize,
     max_bytes: usize,
@@ -50,7 +51,7 @@ impl<T> Reservoir<T> {
             return;
         }
         self.bytes += bytes;
-        // Positive floats sort in the same order as their bit patterns.
+        // Use the rank's bits as the map key: positive floats sort in the same order as their bit patterns.
         self.bytes -= self.items.insert(rank.to_bits(), (item(), bytes)).map_or(0, |(_, bytes)| bytes);
         while (self.bytes > self.max_bytes || self.items.len() > TRAINING_STRINGS)
             && let Some((rank, (_, bytes))) = self.items.pop_last()
@@ -71,7 +72,7 @@ impl<T> Reservoir<T> {
     }
 }
 
-/// What an [`Estimator`] knows about a string before it is read.
+/// The metadata that an [`Estimator`] needs to sample a string without reading its contents.
 #[derive(Clone, Copy)]
 pub struct StringMetadata {
     pub key_len: usize,
@@ -88,8 +89,9 @@ impl StringMetadata {
     }
 }
 
-/// Estimates how much memory compression would save. It trains a dictionary on a uniform sample of the strings, and
-/// measures it on a second sample weighted by size. `T` is either a string or a handle for reading one later.
+/// Estimates how much memory compression would save. Trains a dictionary on a uniform sample of the strings, then
+/// evaluates the dictionary on a second sample weighted by size. `T` is either a string or a handle for reading the
+/// string later.
 pub struct Estimator<T> {
     training: Reservoir<T>,
     measured: Reservoir<(StringMetadata, T)>,
@@ -107,7 +109,7 @@ impl<T> Default for Estimator<T> {
 }
 
 impl<T> Estimator<T> {
-    /// Considers a string for both samples. `id` must be unique to its key.
+    /// Considers a string for both samples. `id` must uniquely identify the string's key.
     pub fn add(&mut self, id: impl Hash, string: StringMetadata, item: impl Fn() -> T) {
         self.total_bytes += string.weighted_bytes();
         self.training.add((&id, 0), string.weight, string.bytes, &item);

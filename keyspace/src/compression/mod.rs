@@ -6,9 +6,9 @@
 //!                Compression::review: sample, train, test ──▶ RecompressionPass over all keys
 //! ```
 //!
-//! A *review* trains a new dictionary and adopts it if it is better. The caller decides when to run one. All strings
-//! are eventually recompressed with the same dictionary, so a node that loads the same keys and dictionary uses the
-//! same amount of memory.
+//! A *review* trains a new dictionary and adopts it if it beats the current one. The caller decides when to run a
+//! review. All strings are eventually recompressed with the same dictionary, so another node that loads the same keys
+//! and dictionary uses the same amount of memory.
 //!
 //! **Invariant:** compressed bytes never leave this crate, and none are accepted from outside.
 
@@ -30,7 +30,7 @@ use sample::{DictionaryComparison, RandomStrings};
 use std::sync::Arc;
 use train::Trainer;
 
-/// Recompressing all keys must save more than `1 / MIN_GAIN_DIVISOR` of their memory.
+/// Recompressing all keys is worthwhile only if it saves more than `1 / MIN_GAIN_DIVISOR` of their memory.
 const MIN_GAIN_DIVISOR: usize = 32;
 
 /// Which dictionary [`Compression::review`] prefers if both are about equally good.
@@ -53,7 +53,7 @@ pub enum ReviewOutcome {
 
 impl Compression {
     /// Trains a dictionary on a sample of `keyspace`, and adopts it if it beats the current one. Calls `pace`
-    /// frequently, passing the number of bytes that the review is using.
+    /// frequently with the review's memory usage in bytes, so that the caller can throttle the work.
     ///
     /// Requires: `self` belongs to `keyspace`, and the caller holds no slot lock.
     pub fn review(
@@ -73,7 +73,7 @@ impl Compression {
         }
         drop(strings);
         if trainer.is_empty() {
-            // The sample may have missed a few strings, so drop the dictionary only if it is unused.
+            // An empty sample does not prove that there are no strings, so drop the dictionary only if it is unused.
             if current.dictionary.is_unused() {
                 self.codec.compare_and_swap(&current, Arc::default());
             }
@@ -112,8 +112,8 @@ impl Compression {
         }
         let candidate = Arc::new(Codec::new(Dictionary::new(content)?));
         candidate.set_skipped(skipped);
-        // Adopt the candidate only if the codec has not been reset meanwhile. Otherwise it could preserve fragments of
-        // flushed values.
+        // Adopt the candidate only if the codec has not been reset in the meantime: a dictionary trained before a flush
+        // could retain fragments of the flushed values.
         let is_stored = Arc::ptr_eq(&self.codec.compare_and_swap(current, candidate.clone()), current);
         current.free_encoders();
         is_stored.then(|| RecompressionPass::with_trial(current.clone(), candidate))

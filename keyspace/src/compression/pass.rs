@@ -4,9 +4,10 @@
 //! a cursor between steps, so any command may run in between. A key that the pass misses keeps its old dictionary
 //! alive.
 //!
-//! A sample can favor the wrong dictionary, so a new one starts with a *trial*. The first pass recompresses only the
-//! strings that would not grow, and measures the others. If the total size would increase, the previous dictionary is
-//! restored. A second pass then recompresses any strings that do not yet use the winning dictionary.
+//! A sample can favor the wrong dictionary, so each new dictionary starts with a *trial*. The first pass recompresses
+//! only the strings that would not grow, and records how much the rest would grow. If the total size would increase,
+//! the previous dictionary is restored. A second pass then recompresses any strings that do not yet use the winning
+//! dictionary.
 //!
 //! **Invariant:** at no point do the strings need more memory than before the trial.
 
@@ -57,7 +58,7 @@ impl RecompressionPass {
         self.freed_bytes.max(0) as u64
     }
 
-    /// Converts a few strings of one slot.
+    /// Advances the pass by recompressing a small batch of strings in one slot.
     pub fn step(&mut self, keyspace: &Keyspace) -> PassStatus {
         let (compression, position) = (keyspace.compression(), &mut self.position);
         let Some(db) = keyspace.db(position.db) else { return self.end_pass(compression) };

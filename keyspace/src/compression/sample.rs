@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const COMPARED_BYTES: usize = 8 << 20;
-/// Maximum number of random keys to examine. It is generous because only a few keys may hold strings.
+/// Maximum number of random keys to examine. The limit is generous because strings may be a small fraction of the
+/// keyspace.
 const MAX_DRAWS: usize = 32 * 1024;
 /// When favoring long strings, a string shorter than this is sampled with a probability roughly proportional to its
 /// length. The first [`UNWEIGHTED_STRINGS`] strings are exempt.
@@ -22,10 +23,12 @@ const SKIPPED_MIN_STRINGS: usize = 64;
 const LENGTH_CLASSES: usize = LENGTHS.end().ilog2() as usize + 1;
 /// Writes always try to compress strings of at least this length, because even a few successes save a lot of memory.
 const SKIPPED_MAX_BYTES: usize = 16 * 1024;
-/// Approximate bytes used by [`RandomStrings`]. `ENCODER_BYTES` is the same estimate for a [`DictionaryComparison`]'s encoder.
+/// The approximate memory usage of [`RandomStrings`].
 pub(super) const WORK_BYTES: usize = 128 * 1024;
+/// The approximate memory usage of the encoder for a [`DictionaryComparison`].
 pub(super) const ENCODER_BYTES: usize = 256 * 1024;
-/// How long to wait for a slot lock, which a script may hold for a long time.
+/// How long to wait for a slot lock before giving up. The wait is bounded because a script may hold the lock for a long
+/// time.
 pub(super) const SLOT_TIMEOUT: Duration = Duration::from_millis(1);
 /// After this many lock timeouts, locked slots are skipped without waiting.
 const MAX_BLOCKED: usize = 20;
@@ -36,7 +39,7 @@ pub(super) struct SampledString {
     stored_len: usize,
     /// Whether the string is already compressed with the current dictionary.
     is_converted: bool,
-    /// The number of drawn strings that it represents.
+    /// The number of strings that this one stands for, to compensate for the short strings that were skipped.
     weight: usize,
 }
 

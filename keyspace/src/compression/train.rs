@@ -1,8 +1,9 @@
-//! Builds a dictionary from the pieces that many strings have in common.
+//! Builds a compression dictionary from substrings that many strings have in common.
 //!
-//! A *gram* is eight successive bytes. A *piece* is a part of a string in which every gram occurs in at least
-//! [`MIN_STRINGS`] strings. So a secret that only a few keys contain stays out of the dictionary. The trainer of the LZ4 crate
-//! has no such rule. Pieces are chosen greedily, by the frequency of the grams that the dictionary still lacks.
+//! A *gram* is eight consecutive bytes. A *piece* is a substring in which every gram occurs in at least [`MIN_STRINGS`]
+//! strings. This threshold keeps a secret out of the dictionary if only a few keys contain it. The LZ4 crate's own
+//! trainer is not used because it lacks such a threshold. Pieces are chosen greedily, by the frequency of the grams
+//! that the dictionary still lacks.
 //!
 //! Grams are counted in every sampled string, but only some strings are kept to take pieces from. Sampling stops when
 //! the gram table is full. Repetitive data fills the table slowly and so gets a larger sample, which helps because
@@ -19,14 +20,15 @@ pub(super) const TRAINING_STRINGS: usize = 8000;
 /// Every string is kept until this many bytes, or `FIRST_STRINGS` strings, have been collected.
 const FIRST_BYTES: usize = 1 << 20;
 const FIRST_STRINGS: usize = 4000;
-/// After that, a string is kept only if it suggests a new value format: more than `1 / NEW_LAYOUT_DIVISOR` of its grams
-/// have just reached [`MIN_STRINGS`]. No more strings are kept once they total [`KEPT_BYTES`].
+/// Once the first strings have been collected, a further string is kept only if it suggests a new value format: more
+/// than `1 / NEW_LAYOUT_DIVISOR` of its grams have just reached a count of [`MIN_STRINGS`]. No more strings are kept
+/// once they total [`KEPT_BYTES`].
 const NEW_LAYOUT_DIVISOR: usize = 8;
 const KEPT_BYTES: usize = FIRST_BYTES + 4 * DICTIONARY_BYTES;
-/// Beyond this offset in a string, LZ4 cannot reach the beginning of a full dictionary.
+/// The offset in a string beyond which the start of a full-size dictionary falls outside LZ4's 64 KB window.
 const FULL_REACH_BYTES: u32 = (64 * 1024 - DICTIONARY_BYTES) as u32;
-/// Minimum number of grams in a piece. Grams are counted by hash, and a collision can make one gram look frequent, but
-/// rarely several in a row.
+/// Minimum number of grams in a piece, as a guard against hash collisions. A collision can make one rare gram look
+/// frequent, but seldom several in a row.
 const MIN_PIECE_GRAMS: usize = 4;
 const MAX_PIECE_GRAMS: usize = 256;
 
@@ -46,7 +48,7 @@ struct GramCounts {
 }
 
 impl GramCounts {
-    /// Counts the grams of a string, and returns how many of them have become frequent.
+    /// Counts the grams of a string, and returns how many of them have just reached a count of `MIN_STRINGS`.
     fn add(&mut self, string: &[u8]) -> usize {
         self.strings += 1;
         let (number, mut used, mut frequent) = (self.strings, 0, 0);
@@ -86,7 +88,7 @@ impl GramCounts {
     }
 }
 
-/// A part of one of the strings.
+/// A substring of a kept string that is a candidate for the dictionary.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Piece {
     score: u32,
@@ -102,7 +104,8 @@ pub(super) struct Trainer {
     kept: Vec<Vec<u8>>,
     kept_bytes: usize,
     added_bytes: usize,
-    /// Created after the first strings, because a small sample needs only a small table.
+    /// The gram table. It is created only after the first strings are collected, so that a small sample gets a small
+    /// table.
     counts: Option<GramCounts>,
 }
 
@@ -122,7 +125,7 @@ impl Trainer {
         self.kept_bytes + self.kept_bytes / 8 + self.kept.capacity() * size_of::<Vec<u8>>() + table_bytes
     }
 
-    /// Requires: the trainer is not full.
+    /// Adds a string to the training sample. Requires: the trainer is not full.
     pub(super) fn add(&mut self, string: &[u8], pace: &mut dyn FnMut(usize)) {
         // Ignore the tail of a long string: from there, most of the dictionary is outside LZ4's 64 KB window.
         let string = &string[..string.len().min(DICTIONARY_BYTES)];
@@ -140,7 +143,7 @@ impl Trainer {
     fn count_kept(&self, pace: &mut dyn FnMut(usize)) -> GramCounts {
         let cells = (self.kept_bytes.min(FIRST_BYTES) / 2).max(1 << 12).next_power_of_two();
         let memory_bytes = self.memory_bytes() + cells * size_of::<GramCount>();
-        // Report the memory before allocating it. Otherwise it would count toward `maxmemory` and could cause
+        // Report the table's size before allocating it: unreported memory counts toward `maxmemory` and could cause
         // evictions.
         pace(memory_bytes);
         let (by_hash, shift) = (vec![GramCount::default(); cells], u64::BITS - cells.ilog2());
@@ -186,8 +189,8 @@ fn choose_pieces(strings: &[Vec<u8>], mut counts: GramCounts, mut pace: impl FnM
     let (mut chosen, mut len) = (Vec::new(), 0);
     while let Some(piece) = pieces.pop() {
         let text = &strings[usize::from(piece.string)][piece.start as usize..][..usize::from(piece.len)];
-        // Choosing a piece can only lower the scores of others. So if the top piece's recomputed score is close to its
-        // stored score, it is still among the best.
+        // Rescore lazily. Choosing a piece can only lower the scores of other pieces, so the top piece is still among
+        // the best if its recomputed score is close to its stored score.
         match counts.score(text) {
             0 => {}
             score if score < piece.score - piece.score / 8 => pieces.push(Piece { score, ..piece }),

@@ -6,13 +6,14 @@ use lz4rip::block::{DictCompressorN, decompress_into_with_dict, get_maximum_outp
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// The size of the encoder's hash tables. Smaller tables could not index a full dictionary.
+/// The number of entries in each of the encoder's hash tables. Smaller tables could not index a full dictionary.
 const TABLE_ENTRIES: usize = 16 * 1024;
 
 #[derive(Default)]
 pub(crate) struct Codec {
     pub dictionary: Dictionary,
-    /// A bit for each [length class](length_class) in which nothing was compressible in the last sample.
+    /// A bitmask of the [length classes](length_class) that writes leave uncompressed, because the last sample found no
+    /// compressible strings in them.
     skipped: AtomicU32,
     /// A pool of idle encoders. Each holds a copy of the dictionary, so they are pooled per codec instead of per
     /// thread. The pool grows to the peak number of concurrent users.
@@ -48,7 +49,8 @@ impl Codec {
         *self.idle.lock() = Vec::new();
     }
 
-    /// Calls `store` with the compressed form of `text`, or with `None` if that would not save an eighth of the entry's memory.
+    /// Calls `store` with the compressed form of `text`, or with `None` if compression would not shrink the entry by at
+    /// least one eighth.
     pub(crate) fn compress<R>(
         &self,
         shape: KeyLayout,

@@ -30,7 +30,7 @@ impl KeyLayout {
     }
 }
 
-/// How a keyspace compresses its strings.
+/// A keyspace's string compression state: whether compression is enabled, and the current dictionary.
 pub struct Compression {
     is_on: AtomicBool,
     pub(crate) codec: ArcSwap<Codec>,
@@ -69,8 +69,8 @@ impl Compression {
         self.generation.load(Relaxed)
     }
 
-    /// Discards the current dictionary, and any that is being trained. A dictionary is freed with the last string that
-    /// uses it.
+    /// Discards the current dictionary, and any dictionary being trained. The old dictionary's memory is freed once no
+    /// string uses it.
     pub(crate) fn reset(&self) {
         self.set_dictionary(DictionaryContent::default());
     }
@@ -94,7 +94,7 @@ impl Compression {
         }
     }
 
-    /// Exchanges the dictionaries and generations, when two keyspaces exchange their keys.
+    /// Swaps dictionaries and generations with `other`. Called when two keyspaces swap their keys.
     pub(crate) fn swap(&self, other: &Compression) {
         other.codec.store(self.codec.swap(other.codec.load_full()));
         other.generation.store(self.generation.swap(other.generation(), Relaxed), Relaxed);

@@ -6,10 +6,10 @@ use parking_lot::Mutex;
 
 use crate::db::slot::SlotData;
 
-/// The number of cells that are allocated together. No database has fewer.
+/// The number of cells allocated together. Every database has at least this many partitions.
 const GROUP: usize = crate::partitions::PER_THREAD;
 
-/// A partition has its own cache line, so that threads that use neighboring ones do not slow each other down.
+/// One partition's lock and data, aligned to a cache line to avoid false sharing.
 #[derive(Default)]
 #[repr(align(64))]
 struct Cell(Mutex<SlotData>);
@@ -18,7 +18,8 @@ const _: () = assert!(size_of::<Cell>() == 64);
 
 type Group = OnceLock<Box<[Cell; GROUP]>>;
 
-/// The lock and the data of each partition. A cell is never freed, because threads reach it without another lock.
+/// All cells of a database. Cells are not freed while the database exists, because threads look them up without holding
+/// a lock.
 #[derive(Default)]
 pub(super) struct Cells {
     /// The cells, if they were allocated up front. Empty if `groups` is used instead.

@@ -1,4 +1,5 @@
-//! The data of one slot in one database. Outside a cluster, all slots of a [partition](crate::Partitions) share it.
+//! `SlotData`: the keys of one slot in one database. Outside cluster mode, all slots of a
+//! [partition](crate::Partitions) share one `SlotData`.
 //!
 //! ```text
 //!  a cell, one cache line
@@ -40,7 +41,7 @@ pub struct SlotData {
     table: Table<Entry>,
     /// The number of keys with an expiry.
     expires: u32,
-    /// The last snapshot that has saved this slot.
+    /// The ID of the last snapshot that saved this slot, or began saving it.
     pub(crate) epoch: u32,
     extras: Option<Box<SlotExtras>>,
 }
@@ -109,7 +110,8 @@ impl SlotData {
         self.table.find(hash(key), key)
     }
 
-    /// Like [`SlotData::get`], but first replaces the access bits of the key. A snapshot need not save the key for this.
+    /// Like [`SlotData::get`], but first updates the key's LRU/LFU access bits with `touch`. This does not count as a
+    /// change, so a running snapshot need not save the key first.
     #[inline]
     pub fn get_and_touch(&mut self, key: &[u8], touch: impl FnOnce(u32) -> u32) -> Option<&Entry> {
         let entry = self.table.find_mut(hash(key), key)?;
@@ -197,7 +199,7 @@ impl SlotData {
         (EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras }, is_new)
     }
 
-    /// Inserts an entry, for example for RENAME or RESTORE. Returns the one that it replaces.
+    /// Inserts an entry, for example for RENAME or RESTORE. Returns the previous entry for that key, if any.
     pub fn insert_entry(&mut self, entry: Entry) -> Option<Entry> {
         let hash = hash(entry.key());
         self.before_change(hash, entry.key(), Change::Replacement);
@@ -248,7 +250,7 @@ impl SlotData {
         self.table.scan(cursor, visit)
     }
 
-    /// Prefetches about the next `count` keys of a scan, unless the slot is too small to gain from it.
+    /// Prefetches roughly `count` keys from the scan position `cursor`, unless the slot is too small to benefit.
     #[inline]
     pub(crate) fn prefetch_scan(&self, cursor: u64, count: usize) {
         const FEW_KEYS: usize = 16;
@@ -392,12 +394,13 @@ impl SlotData {
         self.extras.as_ref()?.side.as_deref()
     }
 
-    /// Creates the side tables if necessary. Call [`SlotData::trim`] after removing clients.
+    /// Returns the side tables (watching, tracking and blocked clients), creating them if necessary. Call
+    /// [`SlotData::trim`] after removing clients.
     pub fn side_mut(&mut self) -> &mut SideTables {
         self.extras.get_or_insert_default().side.get_or_insert_default()
     }
 
-    /// Frees empty side tables.
+    /// Frees the side tables and `extras` if they are empty.
     pub fn trim(&mut self) {
         let Some(extras) = &mut self.extras else { return };
         extras.side.take_if(|side| side.is_empty());
@@ -406,15 +409,16 @@ impl SlotData {
         }
     }
 
-    /// Whether the slot has hashes with expiring fields, or extended streams.
+    /// Returns whether the slot has any keys with expiring fields, or any extended streams.
     #[inline]
     pub(crate) fn has_indexed_keys(&self) -> bool {
         self.extras.as_ref().is_some_and(|extras| !extras.timed.is_empty() || !extras.streams.is_empty())
     }
 }
 
-/// [Extended streams](StreamValue::is_extended). Their keys are in a separate set. A key can stay there after its stream
-/// has changed or was deleted, until [`SlotData::next_extended_stream`] removes it.
+/// The index of [extended streams](StreamValue::is_extended), which are streams with state that Redis 7 and Valkey do
+/// not support. The index is cleaned up lazily: a key that no longer holds such a stream remains until
+/// [`SlotData::next_extended_stream`] removes it.
 impl SlotData {
     #[inline]
     pub fn has_extended_streams(&self) -> bool {
@@ -426,7 +430,7 @@ impl SlotData {
         self.extras.as_ref()?.streams.first().map(|key| &**key)
     }
 
-    /// Must be called when the stream at `key` becomes extended.
+    /// Adds `key` to the index. Must be called when its stream becomes extended.
     pub fn note_extended_stream(&mut self, key: &[u8]) {
         let streams = &mut self.extras.get_or_insert_default().streams;
         if !streams.contains(key) {
@@ -434,8 +438,8 @@ impl SlotData {
         }
     }
 
-    /// Returns the next key in the set after `after`, with its stream. A key that no longer holds an extended stream is
-    /// removed from the set.
+    /// Returns the first indexed key greater than `after`, with its stream. If the key no longer holds an extended
+    /// stream, it is removed from the index and returned without a stream.
     pub fn next_extended_stream(
         &mut self,
         after: Option<&[u8]>,
@@ -458,7 +462,7 @@ fn extended_stream(entry: &Entry) -> Option<&StreamValue> {
     }
 }
 
-/// Values with the [type of a module](crate::ValueType::MODULE).
+/// Lookup of keys that hold a [module type](crate::ValueType::MODULE).
 impl SlotData {
     /// Returns a key whose type belongs to `module`. Scans the table only if such a key was added since the last
     /// unsuccessful search.
@@ -490,7 +494,7 @@ fn note_module(extras: &mut Option<Box<SlotExtras>>, module: Option<Module>) {
     }
 }
 
-/// Snapshots of slots that are saved in several steps ([`IncrementalSave`]).
+/// Support for snapshots that save a slot in several steps ([`IncrementalSave`]).
 impl SlotData {
     /// The bytes that a slot allocates for an [`IncrementalSave`].
     pub(crate) const INCREMENTAL_SAVE_BYTES: usize = crate::types::allocated(size_of::<SlotExtras>())
@@ -506,7 +510,7 @@ impl SlotData {
         Some(*save)
     }
 
-    /// Saves more keys. Returns true if all are saved.
+    /// Saves the next batch of keys for the running snapshot. Returns true if none are left to save.
     pub(crate) fn step_incremental_save(&mut self, portion: StepLimit) -> bool {
         let Some(save) = self.extras.as_mut().and_then(|extras| extras.incremental_save.as_mut()) else {
             return true;
@@ -539,7 +543,8 @@ impl SlotData {
         }
     }
 
-    /// Must be called before each change, insertion or deletion of a key.
+    /// Lets running snapshots preserve the current state of `key`. Must be called before any key is changed, inserted
+    /// or deleted.
     #[inline]
     fn before_change(&mut self, hash: u64, key: &[u8], change: Change) {
         if self
@@ -561,7 +566,8 @@ impl SlotData {
     }
 }
 
-/// Defragmentation. It does not change the contents of keys, so a running snapshot need not save them first.
+/// Defragmentation support. Moving a key in memory does not change its contents, so a running snapshot need not save it
+/// first.
 impl SlotData {
     /// See [`Table::defragment`].
     pub(crate) fn defragment_table(
@@ -597,7 +603,7 @@ impl SlotData {
     }
 }
 
-/// Mutable access to a key. Updates the slot's count of expiring keys.
+/// A mutable reference to an entry that keeps the slot's count of expiring keys up to date.
 pub struct EntryMut<'a> {
     entry: &'a mut Entry,
     expires: &'a mut u32,
@@ -650,7 +656,7 @@ impl<'a> EntryMut<'a> {
         self.entry.settle_string()
     }
 
-    /// Compresses a string again after a change in place.
+    /// Recompresses a string after it has been modified in place.
     pub fn compress(&mut self, compression: &Compression) {
         compression.convert(self.entry);
     }
@@ -661,7 +667,8 @@ impl<'a> EntryMut<'a> {
         self.entry.object_mut()
     }
 
-    /// See [`Entry::collection_mut`]. Hashes and sets are changed with [`EntryMut::into_timed_mut`] instead.
+    /// See [`Entry::collection_mut`]. For hashes and sets, use [`EntryMut::into_timed_mut`] instead, which maintains
+    /// the index of field expiries.
     #[inline]
     pub fn into_collection_mut<T: TypedValue>(self) -> Option<RefMut<'a, T>> {
         self.entry.collection_mut()

@@ -1,4 +1,5 @@
-//! Snapshots without fork: each slot is saved before it changes.
+//! Point-in-time snapshots without `fork`. A background thread saves the slots in order (the *walk*). A command that is
+//! about to change data that the walk has not reached saves that data first.
 //!
 //! ```text
 //!  begin (exclusive access)      walk, on the `snapshot` thread       end
@@ -9,10 +10,11 @@
 //!  for writing
 //! ```
 //!
-//! Only tiny slots are saved in one step. Others are saved incrementally, in [`Table::scan`] order, so keys before the
-//! cursor are already saved. A command that changes a key after the cursor saves just that key, and leaves a [`ChangeMark`]
-//! for the walk. If only the expiry changes, the mark records the old expiry and the key is saved later. The scan order
-//! does not depend on the number of buckets, so the table can grow and shrink meanwhile.
+//! Only tiny slots are saved in one step. Larger slots are saved incrementally, in [`Table::scan`] order, so keys
+//! before the cursor are already saved. A command that changes a key after the cursor saves just that key, and leaves a
+//! [`ChangeMark`] so that the walk skips it. If only the expiry changes, the mark instead records the old expiry, and
+//! the key is saved later. The scan order does not depend on the number of buckets, so the slot's hash table can be
+//! resized during the save.
 //!
 //! Slot migration uses the same mechanism to snapshot one slot at a time, independently of any full snapshot.
 
@@ -47,12 +49,13 @@ pub(crate) const EVERYTHING: StepLimit = StepLimit { keys: usize::MAX, bytes: us
 
 /// Receives the keys of a snapshot, from the walk and from commands.
 pub trait SlotSaver: Send + Sync {
-    /// Saves keys. The slot is locked, so this should be fast: encode small values, and clone references to large ones.
-    /// Each key is passed at most once, but a large slot takes several calls. If a command triggered the save, `change`
-    /// may say what it is about to do to the key.
+    /// Saves `entries`. The slot is locked, so implementations should be fast: encode small values, and clone
+    /// references to large ones. Each key is passed at most once, but a large slot takes several calls. If `change` is
+    /// `Some`, a command triggered the save and is about to make that change to the key.
     fn save(&self, db: usize, slot: Slot, change: Option<Change>, entries: &mut dyn Iterator<Item = &Entry>);
 
-    /// Takes over the keys of a slot that is emptied. The saver must call [`FlushedSlot::step`] until all are saved.
+    /// Takes ownership of the keys of a slot that was flushed during the snapshot. The saver must call
+    /// [`FlushedSlot::step`] until it returns true.
     fn adopt(&self, slot: FlushedSlot);
 
     /// Reports a change in the memory that slots use to track which keys are saved.
@@ -66,7 +69,7 @@ pub struct SnapshotId(u32);
 /// The state of the running snapshot.
 #[derive(Default)]
 pub struct Snapshots {
-    /// 0 if no snapshot is running.
+    /// The ID of the running snapshot, or 0 if there is none.
     epoch: AtomicU32,
     last: AtomicU32,
     saver: RwLock<Option<Arc<dyn SlotSaver>>>,
@@ -77,7 +80,7 @@ pub struct Snapshots {
 impl Keyspace {
     /// Begins a snapshot of all keys in their current state. Returns `None` if another one is running.
     ///
-    /// Requires: exclusive access.
+    /// Requires: exclusive access, meaning that no other thread is executing commands.
     pub fn begin_snapshot(&self, saver: Arc<dyn SlotSaver>) -> Option<SnapshotId> {
         let mut current = self.snapshots.saver.write();
         if current.is_some() {
@@ -91,8 +94,9 @@ impl Keyspace {
         Some(SnapshotId(epoch))
     }
 
-    /// Saves all keys that commands have not saved. Calls `pace` between locks, which can wait, or cancel the
-    /// walk. Returns true if everything was saved, and false if the walk or the snapshot was cancelled.
+    /// Saves all keys that commands have not already saved. Calls `pace` between steps, with no slot locked, so that
+    /// the caller can throttle or cancel the walk. Returns true if everything was saved, and false if the walk or the
+    /// snapshot was canceled.
     pub fn walk_snapshot(&self, id: SnapshotId, mut pace: impl FnMut() -> ControlFlow<()>) -> bool {
         loop {
             self.snapshots.has_swapped.store(false, SeqCst);
@@ -130,8 +134,8 @@ impl Keyspace {
         }
     }
 
-    /// Frees the per-slot state left by an aborted snapshot. Locked slots are skipped, and free theirs on their next
-    /// change.
+    /// Frees the per-slot state left by an aborted snapshot. A locked slot is skipped, and its state is freed the next
+    /// time it is modified.
     ///
     /// Requires: no snapshot is running or starts during the call.
     pub fn tidy_after_snapshot(&self) {
@@ -158,8 +162,9 @@ impl Keyspace {
 
 /// Snapshots of a single slot across all databases. Each slot can have at most one in progress.
 impl Keyspace {
-    /// Begins a snapshot of `slot`, and calls `at_moment` while no command can change the slot. Returns `None` if the
-    /// slot could not be locked in all databases.
+    /// Begins a snapshot of `slot`, and returns the result of `at_moment`. The callback runs while no command can
+    /// change the slot, so it can capture state that is consistent with the snapshot. Returns `None` if the slot could
+    /// not be locked in all databases.
     ///
     /// Requires: no other thread has exclusive access.
     pub fn begin_slot_snapshot<R>(
@@ -172,7 +177,7 @@ impl Keyspace {
         let used = || self.dbs().iter().filter(|db| db.used_cell(slot).is_some());
         let guards: Vec<_> = used().map(|db| db.try_lock_for(slot, TIMEOUT)).collect::<Option<_>>()?;
         let moment = at_moment();
-        // A command may have begun to use another database meanwhile.
+        // Give up if a command has since started using the slot in another database, where it is not locked.
         if used().count() != guards.len() {
             return None;
         }
@@ -198,15 +203,16 @@ impl Keyspace {
 impl Snapshots {
     #[inline]
     pub(crate) fn running(&self) -> Option<u32> {
-        // Relaxed ordering is sufficient, because the value is set with exclusive access, which synchronizes
-        // the threads.
+        // Relaxed ordering is sufficient: a snapshot begins under exclusive access, which already synchronizes the
+        // threads.
         match self.epoch.load(Relaxed) {
             0 => None,
             epoch => Some(epoch),
         }
     }
 
-    /// Saves a slot and marks it with `epoch`.
+    /// Marks a slot with `epoch` and saves it. A small slot is saved immediately, and a larger slot starts an
+    /// incremental save.
     #[cold]
     pub(crate) fn save(self: &Arc<Self>, epoch: u32, db: usize, slot: Slot, data: &mut SlotData) {
         let Some(saver) = self.saver.read().clone() else { return };
@@ -282,14 +288,14 @@ impl ChangeMarks {
 
 /// The state of saving a slot in several steps.
 pub(crate) struct IncrementalSave {
-    /// Can no longer be upgraded once the snapshot has ended.
+    /// The destination for saved keys. The reference is weak, so a failed upgrade signals that the snapshot has ended.
     saver: Weak<dyn SlotSaver>,
-    /// The database that had the keys when the snapshot began.
+    /// The database that held the keys when the snapshot began. SWAPDB may have moved them since.
     db: usize,
     slot: Slot,
     /// Keys before this [`Table::scan`] position are already saved.
     cursor: u64,
-    /// Marks for the existing keys that have changed and that the cursor has not reached yet.
+    /// Marks for the changed keys that still exist and lie ahead of the cursor.
     marks: ChangeMarks,
 }
 
@@ -337,7 +343,7 @@ impl IncrementalSave {
         is_done
     }
 
-    /// Saves a key as it was when the snapshot began, unless it is saved or new.
+    /// Saves a key as it was when the snapshot began. Does nothing if the key is already saved or was created later.
     fn save_key(
         &self,
         saver: &dyn SlotSaver,
@@ -353,7 +359,8 @@ impl IncrementalSave {
         saver.save(self.db, self.slot, change, &mut std::iter::once(old));
     }
 
-    /// Must be called before `key` is changed, removed or added. Returns true if nothing is left to save.
+    /// Preserves the state that `key` had when the snapshot began. Must be called before the key is changed, removed or
+    /// added. Returns true if the slot has nothing left to save.
     pub(crate) fn before_change(
         &mut self,
         table: &Table<Entry>,
@@ -407,7 +414,7 @@ impl Drop for IncrementalSave {
     }
 }
 
-/// The keys of a slot that FLUSHDB has emptied before the snapshot has saved all of them.
+/// The keys of a slot that was flushed before the snapshot finished saving it.
 pub struct FlushedSlot {
     save: IncrementalSave,
     table: Table<Entry>,

@@ -37,10 +37,11 @@ const _: () = assert!(INLINE_MAX >> STRING_BITS == 0);
 const ACCESS_HIGH: u32 = 1 << STRING_BITS;
 const KEY_SHIFT: u32 = STRING_BITS + 1;
 
-/// The value is a word: an `i64`, or with [`OBJECT`] an `Option<SharedObject>`.
+/// Flag: the value is stored in one word, which is an `Option<SharedObject>` if [`OBJECT`] is set and an `i64`
+/// otherwise.
 const WORD: u8 = 1;
-/// The key has an expiry. This bit is also set in the pointer, so a search for expiring keys need not dereference other
-/// entries.
+/// Flag: the key has an expiry. This bit is also set in the pointer, so a search for expiring keys can skip persistent
+/// keys without dereferencing them.
 const EXPIRES: u8 = 2;
 const WIDE: u8 = 4;
 const OBJECT: u8 = 8;
@@ -90,7 +91,7 @@ pub(super) struct Parts<'a> {
 pub(super) struct PartsMut<'a> {
     header: &'a mut Header,
     pub expire_at_ms: Option<&'a mut i64>,
-    /// The object may be taken out.
+    /// The object, if the value is stored as one. The inner `Option` lets the caller take ownership of it.
     pub object: Option<&'a mut Option<SharedObject>>,
 }
 
@@ -111,7 +112,7 @@ impl Block {
     ) -> Block {
         let shape = BlockLayout::of(key.len(), &value, expire_at_ms.is_some());
         let layout = shape.layout();
-        // SAFETY: a block is at least a header long.
+        // SAFETY: the layout's size is nonzero, because every block has a header.
         let Some(memory) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
         let mut block = Block(memory);
         // SAFETY: the memory was just allocated for `shape`, which was computed from these contents. Nothing here
@@ -142,7 +143,7 @@ impl Block {
         drop(replaced);
     }
 
-    /// Writes everything but the key and its separate length. An object in the block is not dropped.
+    /// Writes every field except the key and the separate key length word. Does not drop any object that it overwrites.
     ///
     /// # Safety
     ///
@@ -157,8 +158,8 @@ impl Block {
     ) {
         let tagged = self.at::<u8>(usize::from(shape.flags & EXPIRES));
         self.0 = NonNull::new(tagged).unwrap_or(self.0);
-        // SAFETY: the shape has room for each part, and its words are aligned. `bytes` are not borrowed from the
-        // block, because that is borrowed mutably.
+        // SAFETY: `shape` has room for each field, and its words are aligned. `bytes` cannot overlap the block, because
+        // `self` is borrowed mutably.
         unsafe {
             self.at::<Header>(0).write(shape.header(access));
             if let Some(at_ms) = expire_at_ms {
@@ -232,7 +233,7 @@ impl Block {
         }
     }
 
-    /// Returns the size of the block, without its object.
+    /// Returns the size of the block in bytes, excluding any object that it points to.
     #[inline]
     pub(super) fn size(&self) -> usize {
         self.shape().size()

@@ -29,7 +29,7 @@ impl<'a, T> Ref<'a, T> {
 }
 
 impl<'a> Ref<'a, Object> {
-    /// Returns the collection, if the object has this type.
+    /// Downcasts the object to a `T`. Returns `None` if it has a different type.
     #[inline]
     pub fn typed<T: TypedValue>(self) -> Option<Ref<'a, T>> {
         match self.0 {

@@ -1,4 +1,4 @@
-//! Takes the samples for eviction.
+//! Key sampling for eviction.
 //!
 //! A database's keys are ordered by slot, then by bucket. A cursor reads a few adjacent keys, which amortizes the cache
 //! misses for their slot and bucket. It then jumps ahead by 0.618 of all keys (the golden ratio), wrapping around at
@@ -8,8 +8,8 @@
 //!  keys   ├─1────6───────3───────8────5───────2────7───────4───────┤
 //! ```
 //!
-//! This spreads any number of steps evenly. Without jumps, the cursor would linger among the keys of one hash tag,
-//! which may all be hot.
+//! The visited positions, numbered in order above, are spread evenly after any number of jumps. Without jumps, the
+//! cursor would linger among the keys of one hash tag, which may all be hot.
 
 use std::ops::Range;
 
@@ -20,11 +20,11 @@ use crate::db::Db;
 use crate::entry::Entry;
 use crate::key_counts::VisibleKeyCounts;
 
-/// The cursor reads this many keys between two jumps, which is about one bucket.
+/// The number of keys that the cursor reads between jumps: about one bucket's worth.
 pub(super) const STEP_KEYS: usize = 4;
 /// Minimum sample size. A smaller sample would cover too few positions, and thus too few hash tags.
 pub(super) const SPREAD_KEYS: usize = 8 * STEP_KEYS;
-/// 0.618 of 2^64.
+/// The jump distance: 0.618 of the cursor's range of 2^64.
 const JUMP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The keys of a database that may be evicted.
@@ -37,7 +37,7 @@ pub(super) struct EvictableKeys<'k> {
 }
 
 impl EvictableKeys<'_> {
-    /// Returns `None` if there are no such keys.
+    /// Returns the evictable keys of `db`, or `None` if it has none.
     pub(super) fn of(db: &Db, only_expiring: bool) -> Option<EvictableKeys<'_>> {
         let key_counts = if only_expiring { db.visible_expires() } else { db.visible_keys() }?;
         let keys = key_counts.total();
@@ -50,7 +50,8 @@ impl EvictableKeys<'_> {
         let mut next = self.key_counts.locate_key(skipped);
         std::iter::from_fn(move || {
             let (slot, first) = next.take()?;
-            // Another thread may have removed keys meanwhile.
+            // Take at least one key so that the iterator makes progress, even if another thread has just emptied the
+            // slot.
             let len = self.key_counts.count(slot).saturating_sub(first).clamp(1, count);
             count -= len;
             if count > 0 {

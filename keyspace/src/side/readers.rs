@@ -89,7 +89,7 @@ impl TrackingClients {
             self.items -= clients.len();
             prune(clients);
             self.items += clients.len();
-            // Reserve as much again, so that pruning takes amortized constant time per addition.
+            // Leave room for the list to double, so that pruning takes amortized constant time per addition.
             clients.reserve(clients.len());
         }
         clients.insert(clients.partition_point(|&other| other < client), client);
@@ -111,8 +111,8 @@ impl TrackingClients {
         self.by_key.random(rng).map(Item::key)
     }
 
-    /// Removes the clients for which `is_wanted` returns false from the keys of one bucket. It is called once for each
-    /// pair of a key and a client. Returns the next cursor, as [`Table::scan`] does.
+    /// Scans one bucket of keys, and removes the clients for which `is_wanted` returns false. `is_wanted` is called
+    /// once per (key, client) pair. Returns the next cursor, as [`Table::scan`] does.
     pub fn prune(&mut self, cursor: u64, mut is_wanted: impl FnMut(ClientId) -> bool) -> u64 {
         let mut changed = Vec::new();
         let next = self.by_key.scan(cursor, |tracked| {

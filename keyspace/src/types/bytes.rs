@@ -8,8 +8,8 @@ use crate::defragmenter::Defragmenter;
 use std::borrow::Cow;
 use std::ops::Deref;
 
-/// The maximum length of a string or a collection in the entry itself. Longer ones are an [`Object`](crate::Object), which
-/// a snapshot can share without copying.
+/// The maximum size in bytes of a string or collection stored inline in its entry. A larger value is stored as an
+/// [`Object`](crate::Object), which a snapshot can share without copying.
 pub const INLINE_MAX: usize = 1023;
 
 /// The encoded bytes of a small collection. An empty collection borrows a constant, so it does not allocate.
@@ -34,7 +34,7 @@ impl PackBytes {
         bytes
     }
 
-    /// Moves the bytes to a [smaller block](smaller_block), if there is one.
+    /// Moves the bytes to a [smaller allocation](smaller_block) if enough capacity is unused.
     pub(crate) fn shrink_if_sparse(&mut self, elements: usize) {
         if let Some(capacity) = smaller_block(self.len(), elements, self.capacity()) {
             self.reallocate(capacity);

@@ -9,19 +9,19 @@
 //!
 //! A header is a [`varint`] that is written from right to left.
 //!
-//! A listpack stores each length twice, so that it can be read backwards. Here, the headers are next to each other, so
-//! one length is enough. A search by index reads only the headers. Elements are added and removed at both ends without
-//! moving the others, as long as there is free memory at that end.
+//! A listpack stores each length twice, so that it can be read backward. A chunk keeps its headers together, so it
+//! needs each length only once, and a lookup by index reads only the headers. Elements can be popped from either end
+//! without moving the rest, and pushed likewise as long as that end has free space.
 
 use super::listpack::Element;
 use super::{allocated, copy_text, smaller_block, varint};
 use crate::defragmenter::Defragmenter;
 use std::ops::Range;
 
-/// The header of an empty string. Smaller ones belong to integers.
+/// The header value of an empty string. Smaller values denote integers.
 const EMPTY_STRING: u64 = 9;
-/// Chunks of at most this size are rounded up to the allocator's size classes. A larger one leaves the end of its block
-/// untouched, so that these pages take no memory.
+/// Chunks up to this size are rounded up to the allocator's size classes. Larger chunks are not, so the pages at the
+/// end of their allocation are never touched and use no physical memory.
 const ROUNDED_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Default, Debug)]
@@ -54,7 +54,7 @@ impl EncodedSize {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Pos(EncodedSize);
 
-/// Returns the size of the block for a chunk of `bytes`.
+/// Returns the capacity to allocate for a chunk that must hold `bytes` bytes.
 fn capacity_of(bytes: usize) -> usize {
     assert!(bytes <= u32::MAX as usize, "nodes have a maximum size");
     if bytes <= ROUNDED_BYTES { allocated(bytes) } else { bytes }
@@ -127,7 +127,7 @@ impl Chunk {
     }
 }
 
-/// An iterator over elements, in both directions.
+/// A double-ended iterator over a chunk's elements.
 #[derive(Clone, Default)]
 pub struct Iter<'a> {
     data: &'a [u8],
@@ -152,13 +152,13 @@ impl DoubleEndedIterator for Iter<'_> {
     }
 }
 
-/// Removes the header of the first element.
+/// Decodes and consumes the first element's header, which is at the end of `headers`.
 #[inline(always)]
 fn take_first(headers: &mut &[u8]) -> Option<u64> {
     varint::read(|| headers.split_off_last().copied())
 }
 
-/// Removes the header of the last element.
+/// Decodes and consumes the last element's header, which is at the start of `headers`.
 #[inline(always)]
 fn take_last(headers: &mut &[u8]) -> Option<u64> {
     let mut header = u64::from(*headers.split_off_first()?);
@@ -177,7 +177,7 @@ impl Chunk {
         write_data(self.push_header(header_of(element)), element);
     }
 
-    /// Appends a string of `len` bytes, and returns it to be filled.
+    /// Appends a string of `len` bytes, and returns its buffer for the caller to fill.
     pub(super) fn push_string(&mut self, len: usize) -> &mut [u8] {
         self.push_header(EMPTY_STRING + len as u64)
     }
@@ -233,7 +233,7 @@ impl Chunk {
         }
     }
 
-    /// Returns the data of the elements from `pos` on, to change a string in place.
+    /// Returns the data bytes from `pos` to the end, so that the caller can modify a string in place.
     pub(super) fn data_from(&mut self, Pos(pos): Pos) -> &mut [u8] {
         &mut self.bytes[indices(&(self.data.start + pos.data..self.data.end))]
     }
@@ -246,7 +246,7 @@ impl Chunk {
         }
     }
 
-    /// Moves the elements to a [smaller block](smaller_block), if there is one.
+    /// Moves the elements to a [smaller allocation](smaller_block) if enough capacity is unused.
     #[inline]
     pub(super) fn shrink_if_sparse(&mut self, elements: usize) {
         if let Some(capacity) = smaller_block(self.byte_len(), elements, self.capacity()) {
@@ -269,7 +269,7 @@ impl Chunk {
         self.headers.end += size.headers;
     }
 
-    /// Makes sure that `size` is free after the last element.
+    /// Reserves room for an element of the given size after the last element.
     #[inline(always)]
     fn reserve_back(&mut self, size: EncodedSize) {
         if ((self.headers.start - self.data.end) as usize) < size.total() {
@@ -299,8 +299,8 @@ impl Chunk {
         }
     }
 
-    /// Rearranges the chunk to have `front` free before the first element, and the rest of `capacity` free after the
-    /// last.
+    /// Resizes the chunk to `capacity` bytes, leaving a gap of size `front` before the first element. The remaining
+    /// free space goes after the last element.
     #[cold]
     fn arrange(&mut self, capacity: usize, front: EncodedSize) {
         let Pos(used) = self.end();
@@ -311,7 +311,8 @@ impl Chunk {
         self.headers = headers_end - used.headers..headers_end;
         let (data, headers) = (indices(&self.data), indices(&self.headers));
         if capacity != self.capacity() {
-            // With `vec![0; capacity]`, the allocator would clear its whole block.
+            // Avoid `vec![0; capacity]`: the allocator would zero its whole block, including any pages beyond
+            // `capacity`.
             let mut new = Vec::with_capacity(capacity);
             for (start, old) in [(data.start, old_data), (headers.start, old_headers)] {
                 new.resize(start, 0);
@@ -338,7 +339,7 @@ pub(super) fn element_len(element: Element<'_>) -> usize {
     EncodedSize::of(header_of(element)).total()
 }
 
-/// Appends an element with its header before it, for a sequence that is read only forwards.
+/// Appends an element's header and then its data to `out`. Unlike a chunk, this layout can only be read forward.
 #[inline(always)]
 pub(super) fn write_element(out: &mut Vec<u8>, element: Element<'_>) {
     let header = header_of(element);
@@ -353,7 +354,7 @@ pub(super) fn write_element(out: &mut Vec<u8>, element: Element<'_>) {
     }
 }
 
-/// Removes an element that [`write_element`] has written from the beginning of `bytes`.
+/// Decodes and consumes one element from the front of `bytes`. The inverse of [`write_element`].
 #[inline(always)]
 pub(super) fn take_element<'a>(bytes: &mut &'a [u8]) -> Option<Element<'a>> {
     let header = varint::take(bytes)?;
@@ -367,7 +368,7 @@ pub(super) fn header_of(element: Element<'_>) -> u64 {
         Element::Int(0) => 0,
         Element::Int(value) => {
             let magnitude = if value < 0 { !value } else { value };
-            // The sign needs another bit.
+            // Add one bit for the sign.
             u64::from((i64::BITS - magnitude.leading_zeros() + 1).div_ceil(8))
         }
     }

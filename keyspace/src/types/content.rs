@@ -1,7 +1,7 @@
-//! Lists the content of a value, independently of its encoding. DEBUG DIGEST and `balas diff` both hash these items.
+//! Enumerates the items in a value, regardless of its encoding, for DEBUG DIGEST and `balas diff` to hash.
 //!
-//! Each does its own hashing. DEBUG DIGEST must match Redis, whereas `balas diff` needs an additive hash, so that it
-//! can process a value in parts and subtract expired fields.
+//! Hashing is left to the callers, because their needs differ. DEBUG DIGEST must match Redis, whereas `balas diff`
+//! needs an additive hash, so that it can process a value in parts and subtract expired fields.
 
 use super::ExpiringFields;
 use super::hash::Field;
@@ -15,7 +15,7 @@ use super::stream::{self, StreamId};
 pub enum Content<'a> {
     /// A whole string.
     String(&'a [u8]),
-    /// The next bytes of a value without elements, such as a Bloom filter.
+    /// The next piece of an opaque value, such as a Bloom filter.
     Bytes(&'a [u8]),
     ListElement(Element<'a>),
     Member {

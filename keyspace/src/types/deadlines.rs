@@ -1,13 +1,14 @@
-//! `Deadlines`: the items of a hash table in the order of their expiry.
+//! `Deadlines`: an index of a hash table's items, ordered by expiry time.
 //!
-//! Used for the fields of a large hash, and for the hashes in a slot. Names are not stored: a deadline holds the low
-//! bits of the name's hash, which identify the bucket that contains the item.
+//! It indexes the fields of a large Redis hash, and the keys in a slot that have expiring fields. Item names are not
+//! stored: a deadline holds the low bits of the name's hash code, which identify the bucket that contains the item.
 
 use super::ordered::OrderedMap;
 use crate::defragmenter::Defragmenter;
 use crate::hash::hash;
 
-/// When an item expires, and where it is. Several items can have the same deadline, though this is rare.
+/// An item's expiry time, and the hash bits that locate its bucket. Several items can have equal `Deadline`s, though
+/// this is rare.
 ///
 /// Deadlines in the same millisecond are ordered by their *high* hash bits, whereas the low bits select the bucket. As
 /// items expire, the remaining ones therefore stay evenly spread over the buckets.
@@ -56,7 +57,7 @@ impl Deadlines {
         self.0.first_key()
     }
 
-    /// Returns the number of deadlines before a time.
+    /// Returns the number of deadlines earlier than `ms`.
     pub(crate) fn count_before(&self, ms: i64) -> usize {
         self.0.rank(Deadline { at_ms: ms, hash: 0 })
     }
@@ -68,7 +69,7 @@ impl Deadlines {
         all.filter(move |&deadline| previous.replace(deadline) != Some(deadline))
     }
 
-    /// Returns the deadline with a rank, and the number of equal ones before it.
+    /// Returns the deadline at `rank`, and the number of equal deadlines that precede it.
     pub(crate) fn at_rank(&self, rank: usize) -> Option<(Deadline, usize)> {
         let (deadline, ()) = self.0.iter_from_rank(rank).next()?;
         Some((deadline, rank - self.0.rank(deadline)))

@@ -1,9 +1,10 @@
-//! The macro that turns the list of types in [`super::object`] into code. All matches over the types come from here.
+//! The macro that expands the list of value types in [`super::object`] into enums, conversions, and the `match`
+//! expressions that dispatch on type.
 
 /// Declares `Type`, `Object`, `Packing`, the conversions of `TypedValue`, and the macros `with_type!` and `with_value!`.
 macro_rules! value_types {
     ($($variant:ident: $dir:ident::$value:ident $(, packed as $($packing:ident = $number:literal)|+)?;)+) => {
-        /// The types of values.
+        /// The type of a value.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Type {
             $($variant,)+
@@ -13,13 +14,13 @@ macro_rules! value_types {
             pub const ALL: &[Type] = &[$(Type::$variant,)+];
         }
 
-        /// A value that is not a short string.
+        /// A value of any type. Short strings are stored inline with their key instead.
         #[derive(Clone, Debug)]
         pub enum Object {
             $($variant(super::$dir::$value),)+
         }
 
-        /// The encoding of a small collection that is stored in its entry.
+        /// The encoding of a small collection that is stored inline with its key.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Packing {
             $($($($packing = $number,)+)?)+
@@ -83,7 +84,8 @@ macro_rules! value_types {
             }
         })+
 
-        /// Evaluates an expression with the Rust type of a [`Type`]: `with_type!(of, T => T::NAME)`.
+        /// Evaluates an expression with an alias bound to the Rust type that implements a [`Type`]: `with_type!(of, T
+        /// => T::NAME)`.
         #[macro_export]
         macro_rules! with_type {
             ($of:expr, $alias:ident => $body:expr) => {
@@ -96,7 +98,8 @@ macro_rules! value_types {
             };
         }
 
-        /// Evaluates an expression with the value in an [`Object`]: `with_value!(object, value => value.len())`.
+        /// Evaluates an expression with a name bound to the value inside an [`Object`]: `with_value!(object, value =>
+        /// value.len())`.
         #[macro_export]
         macro_rules! with_value {
             ($object:expr, $name:ident => $body:expr) => {

@@ -5,9 +5,9 @@
 //!  record  │ header of each part │ data of each part │  set: member · hash: name, value
 //! ```
 //!
-//! Headers and data are encoded as in a [`chunk`](super::chunk). This encoding is reported as `listpack`, and is
-//! converted to a listpack in RDB files. Sets and hashes are never read backward, so it omits each element's trailing
-//! length.
+//! Headers and data are encoded as in a [`chunk`](super::chunk). OBJECT ENCODING reports this format as `listpack`, and
+//! it is converted to a real listpack in RDB files. Unlike a listpack, it has no trailing length after each element,
+//! because sets and hashes are never read backward.
 //!
 //! In Redis, one long element turns a listpack into a `hashtable` for good. Here, it only changes how the records are
 //! [reported](FlatRecords::reports_hashtable) and saved, until they [need a table](FlatRecords::needs_table).
@@ -22,22 +22,22 @@ use crate::defragmenter::Defragmenter;
 use std::array;
 use std::ops::Range;
 
-/// The maximum number of extra bytes that an element needs in a listpack.
+/// The maximum number of bytes by which an element grows when converted to the listpack encoding.
 const LISTPACK_EXTRA_BYTES: usize = 6;
 /// The maximum number of records that are reported as `hashtable`. With twice as many, a lookup is slower than in Redis.
 pub(super) const HASHTABLE_MAX_RECORDS: usize = 32;
 /// Their maximum size. Larger ones would save less than a tenth of a table's memory, and be slower to change.
 const HASHTABLE_MAX_BYTES: usize = 2048;
 
-/// Records with `PARTS` parts. The first part is the key.
+/// A sequence of records with `PARTS` elements each. A record's first element is its key.
 #[derive(Clone, Debug)]
 pub struct FlatRecords<const PARTS: usize> {
     bytes: PackBytes,
 }
 
-/// The position of a record. Any modification invalidates it.
+/// The position of a record. Any change to the collection invalidates the position.
 pub(super) struct RecordPosition {
-    /// The number of records before it.
+    /// The zero-based index of the record.
     pub index: usize,
     bytes: Range<usize>,
 }
@@ -51,7 +51,7 @@ impl<const PARTS: usize> Default for FlatRecords<PARTS> {
 // ---- Conversions -----------------------------------------------------------------------------------------
 
 impl<const PARTS: usize> FlatRecords<PARTS> {
-    /// Requires: the bytes are from [`FlatRecords::pack_bytes`].
+    /// Wraps encoded records without validating them. Requires: `bytes` came from [`FlatRecords::pack_bytes`].
     pub(super) fn from_valid(bytes: PackBytes) -> Self {
         FlatRecords { bytes }
     }
@@ -63,7 +63,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Requires: the listpack consists of whole records with unique keys.
     pub(super) fn from_listpack(pack: &Listpack) -> Self {
         let count = pack.len() / PARTS;
-        // The flat encoding of an element is never longer than its listpack encoding.
+        // The listpack's size is enough for the buffer: an element's flat encoding is never longer than its listpack
+        // encoding.
         let mut bytes = vec![0; pack.byte_len()];
         let mut len = write_varint(&mut bytes, prefix_of(count, false));
         let mut elements = pack.iter();
@@ -80,7 +81,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         FlatRecords { bytes: fitted.into() }
     }
 
-    /// See [`listpack::is_ambiguous`].
+    /// Returns whether [`listpack::is_ambiguous`] is true for any element.
     pub fn has_ambiguous_element(&self) -> bool {
         self.bytes.len() > listpack::AMBIGUOUS_LEN_MIN && self.iter().flatten().any(listpack::is_ambiguous)
     }
@@ -177,13 +178,13 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         self.iter().nth(rng.usize(..self.len().max(1)))
     }
 
-    /// Returns where the next record of an iterator begins.
+    /// Returns the byte offset of the next record that `rest` will yield.
     #[inline]
     fn offset_of(&self, rest: &Iter<'_, PARTS>) -> usize {
         self.bytes.len() - rest.0.len()
     }
 
-    /// Returns where the record with this key is.
+    /// Returns the position of the record with this key.
     fn place_of(&self, key: Element<'_>) -> Option<RecordPosition> {
         let header = header_of(key);
         let key = match key {
@@ -241,7 +242,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         self.insert_elements(parts.map(Element::of))
     }
 
-    /// Like [`FlatRecords::insert`].
+    /// Like [`FlatRecords::insert`], but takes parsed elements.
     ///
     /// Requires: integers are passed as [`Element::Int`].
     #[inline]
@@ -254,6 +255,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         false
     }
 
+    /// Replaces the record at `place`.
+    ///
     /// Requires: the key stays the same, and integers are passed as [`Element::Int`].
     #[inline]
     pub(super) fn replace(&mut self, place: RecordPosition, record: [Element<'_>; PARTS]) {
@@ -322,7 +325,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         write_varint(self.resize(0..old, varint::len_of(new)), new);
     }
 
-    /// Replaces `range` by `len` bytes, and returns them to be filled.
+    /// Resizes `range` to `len` bytes, shifting the bytes after it. Returns the resized range for the caller to fill.
     #[inline]
     fn resize(&mut self, range: Range<usize>, len: usize) -> &mut [u8] {
         let extra = len.saturating_sub(range.len());
@@ -360,7 +363,7 @@ fn write_record<const PARTS: usize>(out: &mut [u8], record: [Element<'_>; PARTS]
     len
 }
 
-/// Writes a number to the beginning of `out`, and returns its length.
+/// Writes `number` as a varint at the start of `out`, and returns the number of bytes written.
 #[inline(always)]
 fn write_varint(out: &mut [u8], number: u64) -> usize {
     let mut len = 0;

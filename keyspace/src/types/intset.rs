@@ -40,7 +40,7 @@ impl Intset {
         Intset { bytes: PackBytes::borrowed(&[2, 0, 0, 0, 0, 0, 0, 0]) }
     }
 
-    /// The bytes must be valid.
+    /// Wraps `bytes` without validating them. Requires: they are a valid intset.
     pub(crate) fn from_valid(bytes: PackBytes) -> Self {
         Intset { bytes }
     }
@@ -49,7 +49,8 @@ impl Intset {
         &self.bytes
     }
 
-    /// Checks and accepts untrusted bytes. An empty intset is an error, because it is never saved.
+    /// Creates an intset from untrusted bytes, validating them first. Rejects an empty intset, because empty sets are
+    /// never saved.
     pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, Corrupt> {
         Self::validate(&bytes)?;
         Ok(Intset { bytes: bytes.into() })
@@ -141,7 +142,7 @@ impl Intset {
         }
     }
 
-    /// Adds an integer. Returns `false` if it exists.
+    /// Adds an integer. Returns `false` if it was already present.
     pub fn insert(&mut self, value: i64) -> bool {
         if width_for(value) > self.width() {
             self.widen(width_for(value));

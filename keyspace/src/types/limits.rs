@@ -6,7 +6,7 @@ pub struct Limits {
     /// Positive: the maximum number of elements per list node. Negative: the maximum size of a node, from -1
     /// for 4 KB to -5 for 64 KB.
     pub list_max_listpack_size: i32,
-    /// The number of nodes at each end of a new list that are not compressed. With 0, no node is compressed.
+    /// The number of nodes to leave uncompressed at each end of a new list. 0 disables compression.
     pub list_compress_depth: usize,
     /// List elements of at least this size have a node of their own.
     pub list_plain_node_bytes: usize,

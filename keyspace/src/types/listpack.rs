@@ -13,12 +13,11 @@
 //! 0xF1 0xF2 0xF3 0xF4           signed integer of 16, 24, 32, 64 bits, little-endian
 //! ```
 //!
-//! The backlen is the length of encoding and data, for iterating backwards. It is in base 128, with the most
-//! significant group first. All bytes except the first have the highest bit set. If the number of elements is
-//! 65535, they must be counted.
+//! The *backlen* is the combined length of the entry's encoding and data, which allows backward iteration. It is stored
+//! in 7-bit groups, most significant first, and every byte except the first has its high bit set. An element count of
+//! 65535 in the header means "unknown": the real count requires a full scan.
 //!
-//! **Invariant:** the bytes of a [`Listpack`] are valid. They were either written here, or checked
-//! completely.
+//! **Invariant:** the bytes of a [`Listpack`] are valid. They were either written by this module or fully validated.
 
 use crate::defragmenter::Defragmenter;
 use crate::types::bytes::PackBytes;
@@ -31,11 +30,11 @@ const HEADER_LEN: usize = 6;
 const END: u8 = 0xFF;
 const EMPTY: [u8; HEADER_LEN + 1] = [HEADER_LEN as u8 + 1, 0, 0, 0, 0, 0, END];
 pub const EMPTY_BYTES: usize = EMPTY.len();
-/// The maximum size of an entry without its string and its backlen.
+/// The maximum size of an entry in bytes, excluding string data and the backlen.
 const MAX_HEAD_LEN: usize = 9;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-/// The maximum size of a listpack. Before a collection exceeds it, it changes its encoding.
+/// The maximum size of a listpack. A collection switches to another encoding before exceeding this size.
 pub const MAX_SAFE_BYTES: usize = 1 << 30;
 
 /// An element. The canonical text of an `i64` is stored as an integer.
@@ -46,12 +45,12 @@ pub enum Element<'a> {
 }
 
 impl<'a> Element<'a> {
-    /// Returns the element for a text.
+    /// Converts `text` to an element: `Int` if it is the canonical form of an `i64`, and `Bytes` otherwise.
     pub fn of(text: &'a [u8]) -> Self {
         parse_i64(text).map_or(Element::Bytes(text), Element::Int)
     }
 
-    /// Returns the text. `buffer` is used for integers.
+    /// Returns the element as text. An integer is formatted into `buffer`.
     #[inline]
     pub fn text<'b>(&self, buffer: &'b mut itoa::Buffer) -> &'b [u8]
     where
@@ -63,7 +62,7 @@ impl<'a> Element<'a> {
         }
     }
 
-    /// Returns the text, allocated if necessary.
+    /// Returns the element as text. Allocates only for an integer.
     pub fn to_text(&self) -> Cow<'a, [u8]> {
         match *self {
             Element::Int(value) => Cow::Owned(itoa::Buffer::new().format(value).as_bytes().to_vec()),
@@ -130,24 +129,24 @@ impl Default for Listpack {
 // ---- Creation and size -----------------------------------------------------------------------------------
 
 impl Listpack {
-    /// Creates an empty listpack, which needs no memory yet.
+    /// Creates an empty listpack without allocating.
     pub fn new() -> Self {
         Listpack { bytes: PackBytes::borrowed(&EMPTY) }
     }
 
-    /// The bytes must be valid.
+    /// Wraps `bytes` without validating them. Requires: they are a valid listpack.
     pub(crate) fn from_valid(bytes: PackBytes) -> Self {
         Listpack { bytes }
     }
 
-    /// Creates an empty listpack with memory for `capacity_bytes`, including its header.
+    /// Creates an empty listpack with a capacity of `capacity_bytes`, including the header.
     pub fn with_capacity(capacity_bytes: usize) -> Self {
         let mut bytes = Vec::with_capacity(capacity_bytes.max(EMPTY.len()));
         bytes.extend_from_slice(&EMPTY);
         Listpack { bytes: bytes.into() }
     }
 
-    /// Checks and accepts untrusted bytes.
+    /// Creates a listpack from untrusted bytes, validating them first. Accepts both `Backlens` formats.
     pub fn from_bytes(mut bytes: Vec<u8>) -> Result<Self, Corrupt> {
         if let Err(error) = Self::validate(&bytes) {
             bytes = with_long_backlens(&bytes).ok_or(error)?;
@@ -199,7 +198,7 @@ impl Listpack {
         self.bytes.capacity()
     }
 
-    /// Returns the number of elements. If there are at least 65535, they must be counted.
+    /// Returns the number of elements. Takes linear time if the count has overflowed the 16-bit header field.
     pub fn len(&self) -> usize {
         match header_count(&self.bytes) {
             COUNT_UNKNOWN => self.iter().count(),
@@ -285,7 +284,7 @@ impl Listpack {
         self.seek(index).map(|pos| self.at(pos))
     }
 
-    /// Returns the first element equal to `text`. Compares only every `stride`-th element.
+    /// Returns the position of the first element equal to `text`. Compares only every `stride`-th element.
     pub fn find(&self, text: &[u8], stride: usize) -> Option<Pos> {
         let wanted_int = parse_i64(text);
         let (mut at, end) = (HEADER_LEN, self.end());
@@ -312,7 +311,7 @@ impl Listpack {
         Iter { bytes: &self.bytes, front: HEADER_LEN, back: self.end() }
     }
 
-    /// Returns the elements at `indices`, or none if one of them does not exist.
+    /// Iterates over the elements at `indices`. The iterator is empty if any index is out of range.
     pub fn range(&self, indices: Range<usize>) -> Iter<'_> {
         let ends = || {
             let (steps, first) = (indices.len().checked_sub(1)?, self.seek(indices.start as i64)?);
@@ -337,7 +336,7 @@ impl<'a> IntoIterator for &'a Listpack {
     }
 }
 
-/// An iterator over elements, in both directions.
+/// A double-ended iterator over a listpack's elements.
 #[derive(Clone)]
 pub struct Iter<'a> {
     bytes: &'a [u8],
@@ -420,7 +419,7 @@ impl Listpack {
         self.delete_many(pos, 1)
     }
 
-    /// Removes up to `count` elements from `pos` on, and returns the position of the next one.
+    /// Removes up to `count` elements starting at `pos`, and returns the position of the element that followed them.
     pub fn delete_many(&mut self, pos: Pos, count: usize) -> Option<Pos> {
         let (start, end) = (pos.offset(), self.end());
         let (mut stop, mut removed) = (start, 0);
@@ -436,7 +435,7 @@ impl Listpack {
         self.pos(start)
     }
 
-    /// Removes up to `count` elements from `index` on.
+    /// Removes up to `count` elements starting at `index`.
     pub fn delete_range(&mut self, index: usize, count: usize) {
         if count > 0
             && let Some(pos) = self.seek(index as i64)
@@ -483,7 +482,7 @@ impl Listpack {
         self.write_header(i64::from(removed_len == 0));
     }
 
-    /// Updates the header after `change` elements were added, or removed if it is negative.
+    /// Updates the total size in the header, and adds `change` to the element count.
     fn write_header(&mut self, change: i64) {
         let bytes = self.bytes.edit(0);
         let total = bytes.len() as u32;
@@ -496,7 +495,8 @@ impl Listpack {
     }
 }
 
-/// Writes a new listpack. Faster than [`Listpack::push_back`], because it writes the header and the end only once.
+/// Builds a new listpack. Faster than repeated [`Listpack::push_back`] calls, because it writes the header and
+/// terminator only once.
 pub struct Builder {
     bytes: Vec<u8>,
     len: usize,
@@ -504,7 +504,7 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Requires: the finished listpack has at most `bytes`.
+    /// Creates a builder with a fixed capacity. Requires: the finished listpack is at most `bytes` bytes long.
     pub fn with_capacity(bytes: usize) -> Builder {
         // Leave slack, because `write_int` may write past the end of a short integer.
         Builder { bytes: vec![0; bytes + MAX_HEAD_LEN], len: HEADER_LEN, count: 0 }
@@ -557,7 +557,8 @@ impl Builder {
 
 // ---- Encoding --------------------------------------------------------------------------------------------
 
-/// An entry in parts, so that a string is copied only once.
+/// An entry that is ready to be written. The string data is borrowed and kept apart from its prefix, so that it is
+/// copied only once.
 struct EncodedEntry<'a> {
     head: [u8; MAX_HEAD_LEN],
     head_len: usize,
@@ -620,7 +621,8 @@ impl<'a> EncodedEntry<'a> {
     }
 }
 
-/// Writes an integer without its backlen, and returns its length. Can overwrite [`MAX_HEAD_LEN`] bytes.
+/// Writes an integer entry without its backlen, and returns the encoded length. May overwrite up to [`MAX_HEAD_LEN`]
+/// bytes of `out`, even if the encoding is shorter.
 #[inline(always)]
 fn write_int(out: &mut [u8], value: i64) -> usize {
     let le = value.to_le_bytes();
@@ -642,7 +644,7 @@ fn write_int(out: &mut [u8], value: i64) -> usize {
     }
 }
 
-/// Returns the first byte for an integer of more than 13 bits, and the number of bytes after it.
+/// Returns the encoding byte and the data width in bytes for an integer that needs more than 13 bits.
 #[inline]
 fn int_encoding(value: i64) -> (u8, usize) {
     match value {
@@ -653,7 +655,7 @@ fn int_encoding(value: i64) -> (u8, usize) {
     }
 }
 
-/// Returns the size of an entry with an integer.
+/// Returns the size in bytes of the entry for `value`, including its backlen.
 #[inline]
 pub fn int_entry_len(value: i64) -> usize {
     match value {
@@ -663,7 +665,7 @@ pub fn int_entry_len(value: i64) -> usize {
     }
 }
 
-/// Returns the size of an entry.
+/// Returns the size in bytes of the entry for `element`, including its backlen.
 #[inline(always)]
 pub fn element_len(element: Element<'_>) -> usize {
     match element {
@@ -688,8 +690,8 @@ fn backlen_len(encoded_len: usize) -> usize {
 /// The length of the shortest [ambiguous](is_ambiguous) element.
 pub const AMBIGUOUS_LEN_MIN: usize = 16_378;
 
-/// Returns whether server versions encode this element's backlen differently. They do if its encoding and data total
-/// 2^14 - 1, 2^21 - 1 or 2^28 - 1 bytes.
+/// Returns whether the element is *ambiguous*: its backlen encoding depends on the Redis or Valkey version. This is the
+/// case if its encoding and data total exactly 2^14 - 1, 2^21 - 1 or 2^28 - 1 bytes.
 pub fn is_ambiguous(element: Element<'_>) -> bool {
     matches!(element, Element::Bytes(text) if is_ambiguous_len(EncodedEntry::of_bytes(text).encoded_len()))
 }
@@ -701,7 +703,7 @@ fn is_ambiguous_len(encoded_len: usize) -> bool {
 /// How the backlen of an [ambiguous](is_ambiguous) element is encoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Backlens {
-    /// With a leading zero, as in a [`Listpack`].
+    /// With a leading zero byte, as in Redis 7. A [`Listpack`] always uses this format in memory.
     Long,
     /// Without the leading zero, as written since Redis 8.8 and Valkey 9.1.
     Short,
@@ -747,7 +749,7 @@ impl Listpack {
     }
 }
 
-/// Writes a backlen to `out`, which has the right length.
+/// Writes a backlen to `out`, which must be exactly the size of that backlen.
 fn write_backlen(out: &mut [u8], encoded_len: usize) {
     let mut rest = encoded_len;
     for (index, byte) in out.iter_mut().enumerate().rev() {
@@ -778,11 +780,12 @@ fn signed(bytes: &[u8], width: usize) -> i64 {
 
 /// Returns the element at `at`, and the length of its encoding and data, without the backlen.
 ///
-/// The entry must be valid. An unknown encoding, which cannot occur, has length 1.
+/// Requires: the entry is valid. As a fallback, an unknown encoding byte decodes as an empty string that occupies one
+/// byte.
 #[inline(always)]
 fn decode(bytes: &[u8], at: usize) -> (Element<'_>, usize) {
     let data = &bytes[at..];
-    // The most frequent cases come first, without a jump table.
+    // Test for the most common encodings first, to avoid the jump table in `decode_any`.
     match data[0] {
         byte @ 0..=0x7F => (Element::Int(i64::from(byte)), 1),
         byte @ 0x80..=0xBF => string(data, 1, usize::from(byte & 0x3F)),
@@ -834,7 +837,7 @@ fn encoded_len(data: &[u8]) -> Option<usize> {
 /// Returns the length of the entry at `at`, including its backlen.
 #[inline]
 fn entry_len(bytes: &[u8], at: usize) -> usize {
-    // Fast path: a short string has one byte before it and one after it.
+    // Fast path: a short string has a one-byte encoding and a one-byte backlen.
     if let byte @ 0x80..=0xBF = bytes[at] {
         return usize::from(byte & 0x3F) + 2;
     }
@@ -859,8 +862,8 @@ fn last_entry_len(bytes: &[u8]) -> usize {
     encoded_len + backlen_len(encoded_len)
 }
 
-/// Checks the entry at `at` of untrusted bytes, which do not include the final 0xFF. Returns the offset of
-/// the next entry.
+/// Validates the entry at offset `at`, and returns the offset of the next entry. `bytes` is an untrusted listpack
+/// without its 0xFF terminator.
 fn validate_entry(bytes: &[u8], at: usize) -> Option<usize> {
     let len = encoded_len(&bytes[at..])?;
     let backlen_at = at.checked_add(len)?;
@@ -875,8 +878,8 @@ fn validate_entry(bytes: &[u8], at: usize) -> Option<usize> {
     (stated == expected).then_some(backlen_at + stated.len())
 }
 
-/// Converts an untrusted listpack of Redis 8.8 or Valkey 9.1. At each limit of [`backlen_len`], these servers leave out the
-/// leading zero of the backlen.
+/// Converts an untrusted listpack from `Backlens::Short` to `Backlens::Long`. Redis 8.8 and Valkey 9.1 omit the
+/// backlen's leading zero for lengths that fall exactly on one of the off-by-one thresholds in [`backlen_len`].
 #[cold]
 fn with_long_backlens(bytes: &[u8]) -> Option<Vec<u8>> {
     let (header, mut rest) = bytes.split_at_checked(HEADER_LEN)?;

@@ -1,4 +1,4 @@
-//! LZF, the compression of strings in RDB files, and of the inner nodes of lists.
+//! LZF compression, used for strings in RDB files and for the inner nodes of lists.
 //!
 //! ```text
 //! 000lllll  data             a literal run: lllll + 1 bytes of data
@@ -6,8 +6,8 @@
 //! 111ooooo  l  oooooooo      a copy of l + 9 bytes, likewise
 //! ```
 //!
-//! A copy can be longer than its distance, and then repeats bytes that it has just written. The compressed bytes can
-//! differ from Redis' output, but every LZF decompressor can read them.
+//! A *copy* is a back-reference to earlier output. If its length exceeds its distance, it repeats bytes that it has
+//! just written. The compressed bytes can differ from Redis' output, but every LZF decompressor can read them.
 
 use std::fmt;
 
@@ -21,7 +21,7 @@ const MAX_BACK: usize = 1 << 13;
 const MIN_COPY: usize = 3;
 /// The maximum compression ratio: three compressed bytes produce at most [`MAX_COPY`] bytes.
 const MAX_RATIO: usize = MAX_COPY / 3;
-/// Most runs and copies are not longer than this.
+/// The length limit for the fixed-size fast paths. Most literal runs and copies are within this limit.
 const SHORT: usize = 16;
 
 /// The compressed bytes are invalid, or do not decompress to the expected length.
@@ -57,8 +57,8 @@ pub(crate) fn compress_tightly(input: &[u8], most_bytes: usize, out: &mut Vec<u8
     }
 }
 
-/// An optional index into the input, in an integer as small as the length of the input allows. 0 is `None`, and other
-/// values are the index plus 1.
+/// A compact `Option<usize>` for input positions, stored in the narrowest integer type that fits the input's length. 0
+/// means `None`, and any other value is the index plus 1.
 trait OptionalIndex: Copy {
     fn from_index(index: usize) -> Self;
     fn index(self) -> Option<usize>;
@@ -82,8 +82,8 @@ macro_rules! optional_index {
 
 optional_index!(u8 u16 u32);
 
-/// Implements [`compress`]. `seen` is a hash table: for the hash of three bytes, the index where they were last found.
-/// The last `noted` positions of each match are also added to it.
+/// Implements [`compress`]. `seen` maps the hash of each three-byte sequence to the position of its latest occurrence.
+/// Positions inside a match are not recorded in `seen`, except for the last `noted` of them.
 ///
 /// Requires: the length of `seen` is a power of two.
 #[inline(always)]
@@ -171,7 +171,8 @@ fn write_literals(mut input: &[u8], mut count: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends the first `count` bytes of `input`. For a few bytes, it is faster to copy a fixed number and remove the rest.
+/// Appends the first `count` bytes of `input`. When `count` is small, copies a fixed-size block and truncates the
+/// excess, which is faster than a variable-length copy.
 #[inline(always)]
 fn append_first(count: usize, input: &[u8], out: &mut Vec<u8>) {
     let len = out.len();

@@ -1,6 +1,6 @@
 //! The value types, each in its own directory, and the data structures that they share. [`object`] lists all types.
 //!
-//! Each type hides its encodings: commands use its operations, and never a listpack.
+//! Each type hides its encodings: commands call the type's methods, and never manipulate a listpack directly.
 
 pub mod bloom;
 pub(crate) mod bytes;
@@ -57,7 +57,7 @@ impl fmt::Display for Corrupt {
 
 impl std::error::Error for Corrupt {}
 
-/// Reserves memory for `extra_bytes` more. Uses all of the block that the allocator returns.
+/// Reserves capacity for `extra_bytes` more bytes, rounding up to fill the allocator's size class.
 pub(crate) fn grow_for(bytes: &mut Vec<u8>, extra_bytes: usize) {
     let needed = bytes.len() + extra_bytes;
     if needed > bytes.capacity() {
@@ -76,8 +76,9 @@ fn smaller_block(len: usize, elements: usize, capacity: usize) -> Option<usize> 
     Some(growing(usable(len + len.div_ceil(elements.clamp(1, 64))))).filter(|&smaller| smaller < capacity)
 }
 
-/// Returns the index of the part that contains a rank, and the rank within it. `lens` has the number of elements of each
-/// part, and `total` is their sum. Searches from the nearer end.
+/// Locates the element at `rank` in a sequence that is split into parts. Returns the part's index and the element's
+/// rank within that part. `lens` yields the length of each part, and `total` is their sum. Searches from the nearer
+/// end.
 #[inline]
 fn part_with_rank(
     lens: impl DoubleEndedIterator<Item = usize> + ExactSizeIterator,
@@ -112,7 +113,8 @@ fn copy_text(to: &mut [u8], text: &[u8]) {
     }
 }
 
-/// Property tests use the same cases in every run. `PROPTEST_RNG_SEED` selects others.
+/// Returns a proptest configuration with a fixed seed, so that runs are reproducible. Set `PROPTEST_RNG_SEED` to
+/// override the seed.
 #[cfg(test)]
 pub(crate) fn test_config() -> proptest::test_runner::Config {
     use proptest::test_runner::{Config, RngSeed};

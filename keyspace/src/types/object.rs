@@ -1,5 +1,5 @@
-//! The list of all types, and `Object`: a long string or a collection. An [`Entry`](crate::Entry) stores a pointer to it,
-//! or the bytes of a small collection.
+//! The list of value types, and `Object`, which holds a long string or a collection. An [`Entry`](crate::Entry) points
+//! to its `Object`, unless the value is small enough to be stored inline.
 
 pub use super::value_type::{TypedValue, ValueType};
 
@@ -25,12 +25,12 @@ value_types! {
 
 const _: () = assert!(size_of::<Object>() <= 32, "a larger value needs a `Box`");
 
-/// A reference-counted object. A snapshot or a connection clones the reference, and a command that changes the object
-/// calls `make_mut`. This type has no weak references, which saves memory and time.
+/// A reference-counted, copy-on-write object. Snapshots and connections clone the reference, and commands call
+/// `make_mut` before modifying the object. `triomphe::Arc` has no weak count, which saves memory and time.
 pub type SharedObject = triomphe::Arc<Object>;
 
 impl Type {
-    /// Returns the name in the reply to TYPE.
+    /// Returns the name that the TYPE command reports.
     pub const fn name(self) -> &'static str {
         with_type!(self, T => T::NAME)
     }

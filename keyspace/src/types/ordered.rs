@@ -35,9 +35,9 @@ enum Node<K, V> {
 
 #[derive(Clone, Debug)]
 struct Child<K, V> {
-    /// The greatest key below this child.
+    /// The greatest key in this subtree.
     last: K,
-    /// The number of items below this child.
+    /// The number of items in this subtree.
     len: usize,
     node: Arc<Node<K, V>>,
 }
@@ -52,7 +52,7 @@ enum IfPresent {
 enum InsertOutcome<K, V> {
     Replaced(V),
     Added,
-    /// The node was full. This is its new right neighbor.
+    /// The node was full and has been split. Contains the new right sibling.
     Split(Node<K, V>),
 }
 
@@ -134,17 +134,17 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
         self.iter_from_rank(0)
     }
 
-    /// Returns the items in a range, which can be empty.
+    /// Returns the items whose keys are in `keys`. An empty or inverted range yields nothing.
     pub(super) fn range(&self, keys: RangeInclusive<K>) -> impl Iterator<Item = (K, &V)> {
         self.iter_from_rank(self.rank(*keys.start())).take_while(move |(key, _)| key <= keys.end())
     }
 
-    /// Returns all items but the first `rank`.
+    /// Iterates in key order, skipping the first `rank` items.
     pub(super) fn iter_from_rank(&self, rank: usize) -> Iter<'_, K, V> {
         Iter { map: self, leaf: [].iter(), next_rank: rank }
     }
 
-    /// Returns the item with a rank, and the rest of its leaf.
+    /// Returns the items from `rank` to the end of the leaf that contains it.
     fn leaf_from(&self, mut rank: usize) -> &[(K, V)] {
         let mut node = &self.root;
         loop {
@@ -249,7 +249,8 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
             InsertOutcome::Replaced(old) => return Some(old),
             InsertOutcome::Added => {}
             InsertOutcome::Split(mut right) => {
-                // In a small map, one leaf's spare capacity would be a large share of the total memory.
+                // Drop the new leaf's spare capacity: in a map this small, it would be a large share of the total
+                // memory.
                 if let Node::Leaf(items) = &mut right {
                     items.shrink_to_fit();
                 }
@@ -398,7 +399,7 @@ fn remove_and_shrink<T>(node: &mut Vec<T>, place: usize) -> T {
     removed
 }
 
-/// Joins a child and one of its neighbors, if the result has room for more.
+/// Merges the child at `index` with an adjacent sibling, if the merged node would be at most three-quarters full.
 fn merge_with_neighbor<K: Ord + Copy, V: Copy>(children: &mut Vec<Child<K, V>>, index: usize) {
     let fits = |&left: &usize| {
         children
@@ -424,7 +425,7 @@ fn append_exactly<T>(node: &mut Vec<T>, more: Vec<T>) {
 // ---- Defragmentation -------------------------------------------------------------------------------------
 
 impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
-    /// Moves the nodes, as one [part](Defragmenter::part) of a value.
+    /// Defragments all nodes, as one resumable [part](Defragmenter::part) of the value that owns the map.
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         defragmenter.part(|defragmenter, at| {
             self.defragment_leaf(defragmenter, at as usize).map(|next| next as u128)

@@ -27,17 +27,18 @@ use crate::thin::{SharedBytes, ThinBytes};
 use crate::types::segments::Segments;
 use crate::types::{allocated, counted, varint};
 
-/// The mean number of records per bucket above which one is split.
+/// A bucket is split when the mean number of records per bucket exceeds this limit.
 const MAX_RECORDS: usize = 16;
-/// The mean number of bytes per bucket above which one is split.
+/// A bucket is split when the mean bucket size in bytes exceeds this limit.
 const MAX_BYTES: usize = 320;
 /// Buckets are merged when the mean record count and the mean size both fall below `1 / MIN_SHARE` of their maximums.
 const MIN_SHARE: usize = 2;
-/// The maximum number of splits per change. Several may be necessary after changes of large records.
+/// The maximum number of bucket splits per insertion. A large record can add enough bytes to need several.
 const STEPS: usize = 4;
 /// Number of bucket pointers per segment, the unit of copy-on-write during a snapshot.
 const SEGMENT: usize = 256;
-/// The number of bits of a hash that determine its position in a scan.
+/// The width of a scan position. A record's position is this many low bits of its hash, reversed, so each bucket covers
+/// a contiguous range of positions.
 const POSITION_BITS: u32 = 48;
 
 type Bucket = Option<ThinBytes>;
@@ -49,13 +50,13 @@ type Bucket = Option<ThinBytes>;
 pub(super) struct PackedTable<const PARTS: usize> {
     buckets: Segments<Bucket, SEGMENT>,
     len: usize,
-    /// The size of all blocks.
+    /// The total size of all blocks in bytes.
     bytes: usize,
     /// The size of all blocks, including the allocator's rounding.
     allocated_bytes: usize,
 }
 
-/// The parts of a bucket's block.
+/// A view of a bucket's block, split into tags and records.
 #[derive(Clone, Copy)]
 struct Block<'a> {
     tags: &'a [u8],
@@ -102,7 +103,7 @@ impl<'a> Block<'a> {
         Block { tags, records }
     }
 
-    /// Returns the size of the block before its records.
+    /// Returns the byte offset of the first record in the block.
     fn before_records(self) -> usize {
         varint::len_of(self.tags.len() as u64) + self.tags.len()
     }
@@ -294,12 +295,13 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         Some(SharedBytes::part_of(block, parts[part]))
     }
 
-    /// Prefetches the buckets for the hashes of keys. Small tables are in the cache anyway.
+    /// Prefetches the buckets for the given key hashes. Skips small tables, which are probably in the CPU cache
+    /// already.
     pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         const CACHED_BYTES: usize = 256 << 10;
         if self.bytes > CACHED_BYTES {
             for block in hashes.filter_map(|hash| self.bucket(self.index_of(hash)).as_ref()) {
-                // The records of a hash include their values, so more cache lines are needed.
+                // Scale with `PARTS`: records that include a value span more cache lines than set members do.
                 block.prefetch(2 * PARTS);
             }
         }
@@ -342,8 +344,8 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         found.is_none()
     }
 
-    /// Overwrites the last parts of a record with others of the same lengths. `end` is the end of the record in its
-    /// block.
+    /// Overwrites the tail of a record in bucket `index` with `parts`, without changing any lengths. `end` is the byte
+    /// offset at which the record ends in its block.
     fn overwrite<const LAST: usize>(&mut self, index: usize, end: usize, parts: [&[u8]; LAST]) {
         let Some(block) = self.buckets.get_mut(index).as_deref_mut() else { return };
         let mut end = end;
@@ -413,7 +415,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         span.next_cursor()
     }
 
-    /// Returns the positions from `cursor` to the end of its bucket.
+    /// Returns the range of scan positions from `cursor` to the end of the bucket that contains it.
     pub(super) fn span(&self, cursor: u64) -> Span {
         let start = reversed(cursor, POSITION_BITS);
         let width = if self.is_empty() { 1 << POSITION_BITS } else { self.bucket_at(start).1 };
@@ -430,14 +432,14 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         let (index, width) = self.bucket_at(start);
         let position = |key| hash(key).reverse_bits() >> (64 - POSITION_BITS);
         for (_, _, parts) in Block::of(self.bucket(index)).iter::<PARTS>() {
-            // After a merge, the cursor can be in the middle of a bucket.
+            // Filter by position if the span covers only part of the bucket, as it can after a merge.
             if end - start == width || (start..end).contains(&position(parts[0])) {
                 visit(parts);
             }
         }
     }
 
-    /// Returns the index of the bucket that contains a position, and the number of its positions.
+    /// Returns the index of the bucket that contains a scan position, and how many positions that bucket covers.
     fn bucket_at(&self, position: u64) -> (usize, u64) {
         let index = self.index_of((position << (64 - POSITION_BITS)).reverse_bits());
         (index, 1 << (POSITION_BITS - self.depth_of(index)))
@@ -449,7 +451,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         Block::of(bucket).iter::<PARTS>().map(|(_, _, parts)| parts)
     }
 
-    /// Returns a random record. All records have the same probability.
+    /// Returns a record chosen uniformly at random.
     pub(super) fn random(&self, rng: &mut fastrand::Rng) -> Option<[&[u8]; PARTS]> {
         const TRIES: usize = 1024;
         let buckets = self.bucket_count();
@@ -551,7 +553,8 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         self.allocated_bytes -= allocated(bytes);
     }
 
-    /// Returns the bucket for a hash: its low bits, or one bit less if this bucket does not exist yet.
+    /// Returns the bucket index for a hash. The index is the hash's low bits, with one bit fewer if that bucket does
+    /// not exist yet.
     #[inline]
     fn index_of(&self, hash: u64) -> usize {
         bucket_of(hash as usize, self.bucket_count())
@@ -562,7 +565,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         depth_of(index, self.bucket_count())
     }
 
-    /// Adds a bucket, which takes half of the records of another one.
+    /// Appends a bucket by splitting an existing bucket, which gives up about half of its records.
     fn split(&mut self) {
         let count = self.bucket_count();
         let half = 1 << count.ilog2();

@@ -5,7 +5,7 @@ use crate::hash::hash;
 use crate::types::listpack::{Element, Iter, Listpack, Pos};
 use std::collections::BTreeSet;
 
-/// An iterator over pairs, in both directions.
+/// A double-ended iterator that yields a listpack's elements two at a time.
 #[derive(Clone)]
 pub(super) struct Pairs<'a>(Iter<'a>);
 
@@ -58,7 +58,8 @@ pub(super) fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt
     Ok(())
 }
 
-/// Compares only the hashes of the keys. If this returns `false`, the keys may still be unique.
+/// A fast uniqueness check that compares only hashes. `true` proves that the keys are unique; `false` may be caused by
+/// a hash collision.
 fn has_distinct_hashes(pack: &Listpack, stride: usize) -> bool {
     // An open-addressing table, in which 0 marks an empty bucket.
     let mut places = vec![0u32; (4 * pack.len() / stride).next_power_of_two()];

@@ -1,12 +1,12 @@
 //! Random selection of elements.
 
-/// Returns `count` different random indices below `len` in ascending order. All selections have the same
-/// probability (Floyd's method).
+/// Returns up to `count` distinct random indices below `len`, in ascending order. Every subset is equally likely.
 pub(super) fn distinct_indices(len: usize, count: usize, rng: &mut fastrand::Rng) -> Vec<usize> {
     if count >= len {
         return (0..len).collect();
     }
-    // For a small sample, draw the indices directly. For a large one, make a random decision for each index.
+    // For a small sample, draw the indices directly (Floyd's algorithm). For a large one, make a random decision for
+    // each index.
     if count < len / 16 {
         let mut chosen = std::collections::BTreeSet::new();
         for top in len - count..len {
@@ -21,7 +21,7 @@ pub(super) fn distinct_indices(len: usize, count: usize, rng: &mut fastrand::Rng
     (0..len).filter(|_| selection.takes_next(rng)).collect()
 }
 
-/// Returns the elements at ascending indices.
+/// Returns the elements at `indices`, which must be strictly ascending.
 pub(super) fn at_indices<T>(
     mut elements: impl Iterator<Item = T>,
     indices: Vec<usize>,

@@ -19,9 +19,9 @@ use triomphe::Arc;
 
 #[derive(Clone, Debug)]
 pub(super) struct Segments<T, const SIZE: usize> {
-    /// Full if there are other segments.
+    /// The first segment. Always full if `rest` is not empty.
     first: Vec<T>,
-    /// All are full except the last, which is not empty.
+    /// The remaining segments. Only the last can be partly filled, and none is empty.
     rest: Vec<Arc<Segment<T, SIZE>>>,
     len: usize,
 }
@@ -143,7 +143,8 @@ impl<T, const SIZE: usize> Default for Segment<T, SIZE> {
 }
 
 impl<T, const SIZE: usize> Segments<T, SIZE> {
-    /// Moves the array, as one [part](Defragmenter::part) of a value, and calls `visit` for the items that no clone shares.
+    /// Defragments the array, as one resumable [part](Defragmenter::part) of the value that owns it. Calls `visit` for
+    /// each item that is not shared with a clone.
     pub(crate) fn defragment(
         &mut self,
         defragmenter: &mut Defragmenter,

@@ -7,16 +7,16 @@ use super::object::TypedValue;
 
 /// A collection with per-field expiry. These methods treat expired fields like any others.
 pub trait ExpiringFields: TypedValue {
-    /// Returns the fields, if one of them has an expiry.
+    /// Returns the underlying hash, or `None` if no field has an expiry.
     fn timed_fields(&self) -> Option<&HashValue>;
 
-    /// Returns `None` if the field does not exist, and otherwise its expiry if it has one.
+    /// Returns a field's expiry time: `None` if the field does not exist, or `Some(None)` if it has no expiry.
     fn expiry_of(&self, name: &[u8]) -> Option<Option<i64>>;
 
     /// Sets or removes the expiry of a field, if it exists. Returns the previous [`ExpiringFields::expiry_of`].
     fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>, limits: &Limits) -> Option<Option<i64>>;
 
-    /// Removes fields, and keeps only the names of those that existed.
+    /// Removes the named fields. On return, `names` lists only the fields that were actually removed.
     fn remove_fields(&mut self, names: &mut Vec<Box<[u8]>>);
 
     fn remove_field(&mut self, name: &[u8]) -> bool;

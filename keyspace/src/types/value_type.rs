@@ -7,9 +7,10 @@ use protocol::Module;
 use std::borrow::Cow;
 use std::fmt::Debug;
 
-/// A type of value. The list of all types is in [`super::object`].
+/// A data type that a key can hold. All types are listed in [`super::object`].
 ///
-/// A value takes at most three words. Snapshots and COPY clone it, so the clone of a large value must share its parts.
+/// An implementing type must fit in three machine words. Snapshots and COPY clone values, so cloning a large value must
+/// share its data rather than copy it.
 pub trait ValueType: Clone + Debug + Default {
     /// The name in the reply to TYPE.
     const NAME: &'static str;
@@ -29,14 +30,14 @@ pub trait ValueType: Clone + Debug + Default {
     /// Returns the value's approximate memory usage in bytes. For large values, it may be estimated from a sample.
     fn memory_bytes(&self) -> usize;
 
-    /// Returns the number of bytes that dropping the value would free, which excludes parts shared with clones. Visits
-    /// all parts.
+    /// Returns the number of bytes that dropping the value would free, which excludes parts shared with clones.
+    /// Traverses the whole value instead of sampling.
     fn unshared_bytes(&self) -> usize;
 
     /// Returns the approximate number of allocations. If there are many, the value is freed in the background.
     fn free_effort(&self) -> usize;
 
-    /// Moves the blocks of the value out of sparse pages.
+    /// Moves the value's allocations out of sparsely used memory pages.
     fn defragment(&mut self, defragmenter: &mut Defragmenter);
 
     /// Returns the encoding and bytes of a small value, for inline storage in its entry. A type that can return `Some`
@@ -53,7 +54,7 @@ pub trait ValueType: Clone + Debug + Default {
     }
 }
 
-/// A type whose small values are stored in their entries.
+/// A type whose small values are stored inline in their keyspace entries.
 pub(super) trait FromPack {
     /// Creates a value from the result of [`ValueType::pack`].
     fn from_pack(packing: Packing, bytes: PackBytes) -> Self;

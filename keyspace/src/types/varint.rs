@@ -1,15 +1,16 @@
-//! Numbers in LEB128: seven bits per byte, the lowest first. All bytes except the last have their highest bit set.
+//! LEB128 variable-length integers: seven bits per byte, least significant first. Every byte except the last has its
+//! high bit set.
 
-/// The bit that says that another byte follows.
+/// The continuation bit, set when another byte follows.
 pub(super) const MORE: u8 = 0x80;
 
-/// Returns the number of bytes that a number needs.
+/// Returns the encoded length of `number` in bytes.
 #[inline]
 pub(super) fn len_of(number: u64) -> usize {
     if number < u64::from(MORE) { 1 } else { number.ilog2() as usize / 7 + 1 }
 }
 
-/// Passes the bytes of a number to `put`.
+/// Encodes `number`, passing each byte to `put`.
 #[inline]
 pub(super) fn write(number: u64, mut put: impl FnMut(u8)) {
     let mut rest = number;
@@ -20,7 +21,7 @@ pub(super) fn write(number: u64, mut put: impl FnMut(u8)) {
     put(rest as u8);
 }
 
-/// Reads a number that [`write()`] has written. `next` returns its bytes.
+/// Decodes a number encoded by [`write()`], calling `next` for each byte.
 #[inline(always)]
 pub(super) fn read(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
     let mut byte = next()?;
@@ -36,7 +37,7 @@ pub(super) fn read(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
     Some(number)
 }
 
-/// Removes a number from the beginning of `bytes`.
+/// Decodes a number from the front of `bytes`, and advances the slice past it.
 #[inline(always)]
 pub(super) fn take(bytes: &mut &[u8]) -> Option<u64> {
     read(|| bytes.split_off_first().copied())

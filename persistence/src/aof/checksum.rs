@@ -1,6 +1,7 @@
 //! The AOF checksum, which detects whether the files have changed since the server wrote them.
 //!
-//! It is built from CRC32Cs. The RDB format's CRC64 is unsuitable, because it is 0 for every complete RDB file.
+//! The checksum combines the CRC32C of each file. The RDB format's CRC64 is unsuitable: an RDB file ends with its own
+//! CRC64, so the CRC64 of the whole file is always 0.
 
 use crc_fast::{CrcAlgorithm, Digest};
 use std::io::{self, Write};
@@ -34,18 +35,19 @@ impl AofChecksum {
         AofChecksum { earlier_files: crc32c(self.earlier_files, &self.last_file.to_le_bytes()), last_file: 0 }
     }
 
-    /// Returns the checksum after all files but the last one are replaced by a base.
+    /// Returns the checksum after a rewrite replaces all files but the last with a new base file, whose checksum is
+    /// `base`.
     pub fn with_base(self, base: AofChecksum) -> AofChecksum {
         AofChecksum { last_file: self.last_file, ..base.with_next_file() }
     }
 
-    /// Whether the last file ends with `line`, and the checksum before it had the value `before`.
+    /// Whether appending `line` to an AOF whose checksum value was `before` yields this checksum.
     pub fn ends_with(self, line: &[u8], before: u32) -> bool {
         crc32c(before ^ self.earlier_files, line) == self.last_file
     }
 }
 
-/// A writer that computes the checksum of what it has written.
+/// A writer that checksums the bytes passing through it.
 pub struct ChecksumWriter<W> {
     pub inner: W,
     pub checksum: AofChecksum,

@@ -6,7 +6,7 @@ use crate::pieces::StreamingBuffer;
 /// The maximum number of elements in one command, as in Redis.
 const ELEMENTS_MAX: usize = 64;
 
-/// A command is ended once its elements reach this total size.
+/// A new command is started once the elements of the current command reach this total size.
 const BYTES_MAX: usize = 256 * 1024;
 
 type Text = Vec<u8>;
@@ -25,12 +25,12 @@ pub fn indexes(out: &mut Vec<u8>, catalog: &[u8]) {
     command(out, &super::wrapped::merge_catalog(catalog));
 }
 
-/// Appends the command that marks a restore as unfinished.
+/// Appends the command that marks a backup restore as unfinished.
 pub fn restore_note(out: &mut Vec<u8>, note: &[u8]) {
     command(out, &super::wrapped::restore_note(Some(note)));
 }
 
-/// Appends `name` with `key` and `items`, in commands of at most [`ELEMENTS_MAX`] items each.
+/// Appends as many `name key items...` commands as needed, with at most [`ELEMENTS_MAX`] items each.
 pub(crate) fn batches<const N: usize>(
     out: &mut StreamingBuffer<'_, '_>,
     name: &[u8],

@@ -1,4 +1,4 @@
-//! The dictionary of `value-compression` as AOF annotations, which other servers ignore.
+//! Stores the `value-compression` dictionary in AOF annotations, which other servers ignore.
 //!
 //! ```text
 //!  #balas-dictionary:OFFSET LENGTH HEX    a part of the encoded dictionary, which has LENGTH bytes in total
@@ -21,7 +21,7 @@ pub fn write(out: &mut Vec<u8>, dictionary: &DictionaryContent) {
     }
 }
 
-/// Collects the parts of a dictionary. Ignores one that is incomplete or invalid.
+/// Reassembles a dictionary from its annotations. An incomplete or invalid dictionary is ignored.
 #[derive(Default)]
 pub struct DictionaryReader {
     encoded: Vec<u8>,

@@ -1,12 +1,12 @@
-//! The manifest, which lists the files of the AOF in their order.
+//! The AOF manifest, which lists the AOF's files in load order.
 //!
 //! ```text
 //! file <name> seq <n> type <b|h|i> [startoffset <n>]
 //! ```
 //!
-//! The types are `b` for the base, `i` for an increment and `h` for a history file, which is no longer needed and
-//! will be removed. `startoffset` is the replication offset at the start of an increment. Redis 7 does not write it,
-//! but ignores unknown pairs.
+//! The types are `b` for the base, `i` for an increment (an INCR file) and `h` for a history file, which is no longer
+//! needed and will be removed. `startoffset` is the replication offset at the start of an increment. Redis 7 does not
+//! write this field, but can still read the manifest because it ignores unknown fields.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ const MAX_LINE_BYTES: usize = 1024;
 pub struct AofNames {
     pub dir: String,
     pub file: String,
-    /// New bases are RDB files. Otherwise they contain commands.
+    /// Whether new base files are written in RDB format rather than as commands.
     pub rdb_base: bool,
 }
 
@@ -42,12 +42,12 @@ impl AofNames {
         format!("temp-{}.manifest", self.file)
     }
 
-    /// The increment that is written before the first base exists.
+    /// Returns the name of the temporary increment, which receives writes until the first base exists.
     pub fn temporary_incr(&self) -> String {
         format!("temp-{}.incr", self.file)
     }
 
-    /// The base that a rewrite is writing.
+    /// Returns the temporary name under which a rewrite writes the new base.
     pub fn temporary_base(&self) -> String {
         format!("temp-{}.base.rdb", self.file)
     }
@@ -109,7 +109,7 @@ pub struct Manifest {
 /// The reason why a manifest is invalid. The messages match Redis.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestError {
-    /// The number and the text of the invalid line, if the error is in one line.
+    /// The line number and text of the offending line, if the error can be attributed to one.
     pub line: Option<(usize, String)>,
     pub what: &'static str,
 }
@@ -212,7 +212,7 @@ impl Manifest {
         }
     }
 
-    /// Returns the manifest for an AOF of Redis 6 or older, whose only file becomes the base.
+    /// Returns a manifest whose base is a single-file AOF from Redis 6 or older.
     pub fn of_old_file(names: &AofNames) -> Self {
         let base = FileInfo { name: names.file.clone(), seq: 1, start_offset: None };
         Manifest { base: Some(base), base_seq: 1, ..Manifest::default() }

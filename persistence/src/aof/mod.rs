@@ -7,8 +7,8 @@
 //!                appendonly.aof.1.incr.aof   all writes since then, as commands in RESP
 //! ```
 //!
-//! **Invariant:** files are synced before the manifest that lists them, and are removed only after a manifest without
-//! them is synced.
+//! **Invariant:** a file is synced before any manifest that lists it. A file is removed only after the synced manifest
+//! has stopped listing it as a base or increment.
 
 mod checksum;
 pub mod commands;

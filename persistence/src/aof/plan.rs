@@ -1,4 +1,5 @@
-//! Decides at startup which files of the AOF to load and which to remove, and upgrades an AOF of Redis 6 or older.
+//! Decides at startup which AOF files to load and which to remove. Also upgrades a single-file AOF from Redis 6 or
+//! older.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -28,7 +29,7 @@ pub struct PlannedFile {
     pub size_bytes: u64,
     pub is_base: bool,
     pub start_offset: Option<u64>,
-    /// All files after this one are empty. Only such a file may end in the middle of a command.
+    /// Whether all later files, if any, are empty. Only then may this file end in the middle of a command.
     pub is_last: bool,
 }
 

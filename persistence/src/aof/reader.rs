@@ -1,13 +1,12 @@
-//! Reads commands from a file of the AOF.
+//! Reads commands from one AOF file.
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read};
 
-/// The maximum length of a line with an annotation, a count or a length.
+/// The maximum length of an annotation, `*<count>` or `$<length>` line.
 const MAX_LINE_BYTES: u64 = 1024;
 const BUFFER_BYTES: usize = 64 << 10;
-/// The maximum number of bytes that are allocated for an argument before they are read. A damaged file can contain a
-/// length that is much too large.
+/// The maximum number of bytes preallocated for an argument, so that a corrupt length cannot cause a huge allocation.
 const PREALLOCATED_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -48,7 +47,8 @@ impl std::error::Error for AofError {}
 #[derive(Debug)]
 pub enum Record<'a> {
     Command(Command<'a>),
-    /// The next commands were written at this time or later. In seconds since the Unix epoch.
+    /// A `#TS:` annotation, in seconds since the Unix epoch. The commands that follow were written at or after this
+    /// time.
     Timestamp(i64),
     /// Any other line that begins with `#`.
     Annotation(&'a [u8]),
@@ -88,7 +88,8 @@ impl<'a> Command<'a> {
 pub struct AofReader<R> {
     input: BufReader<R>,
     offset: u64,
-    /// The end of the last complete command. Within a transaction, the start of the transaction.
+    /// The file offset just past the last complete command. Stays at the start of a transaction until the transaction
+    /// ends.
     valid_up_to: u64,
     in_multi: bool,
     line: Vec<u8>,
@@ -101,7 +102,7 @@ enum RecordError {
     /// The file ends inside the record.
     End,
     Format,
-    /// The record is invalid, and what was read of it ends with a zero byte.
+    /// The record is invalid and the last byte read was zero, so the file may have a zero-filled tail.
     Zero,
     Io(io::Error),
 }
@@ -113,7 +114,8 @@ impl From<io::Error> for RecordError {
 }
 
 impl<R: Read> AofReader<R> {
-    /// `offset` is the position of `inner` in the file. It is not 0 if there is an RDB preamble.
+    /// Creates a reader. `offset` is the position of `inner` in the file: the end of the RDB preamble, or 0 if there is
+    /// none.
     pub fn new(inner: R, offset: u64) -> Self {
         AofReader {
             input: BufReader::with_capacity(BUFFER_BYTES, inner),
@@ -141,7 +143,7 @@ impl<R: Read> AofReader<R> {
         self.input.buffer()
     }
 
-    /// Whether the last transaction has no EXEC yet.
+    /// Whether the reader is inside a MULTI/EXEC block.
     pub fn in_multi(&self) -> bool {
         self.in_multi
     }
@@ -179,8 +181,8 @@ impl<R: Read> AofReader<R> {
         Ok(Some(Record::Command(Command { bytes: &self.bytes, ends: &self.ends })))
     }
 
-    /// Whether the rest of the file consists of zeros. After a power failure, a file system may have stored the new
-    /// length of a file, but not its data.
+    /// Whether the rest of the file is all zeros. A power failure can leave such a tail if the file system persisted
+    /// the file's new length but not its data.
     fn has_only_zeros_left(&mut self) -> bool {
         (&mut self.input).bytes().all(|byte| matches!(byte, Ok(0)))
     }

@@ -1,5 +1,5 @@
-//! Write log and AOF commands for state that not all servers support: Redis 8.8 stream state, field expiries, search
-//! index definitions, and the marker of an unfinished restore.
+//! Commands that replicate and persist state that not all servers support: Redis 8.8 stream state, field expiries,
+//! search index definitions, and the marker of an unfinished backup restore.
 //!
 //! A server that does not know a command discards the enclosing transaction, and refuses to load an AOF that contains
 //! it. All servers support EVAL, so these commands are *wrapped* in a one-line script that calls them and ignores
@@ -9,13 +9,14 @@
 use protocol::number::parse_u64;
 use protocol::{ArgVec, Argv};
 
-/// The maximum number of IDs or fields in a command. Lua's `unpack` is limited to a few thousand values.
+/// The maximum number of IDs or fields per wrapped command, because Lua's `unpack` handles only a few thousand values.
 pub(crate) const IDS_MAX: usize = 1000;
 
 /// A script that runs the command in ARGV and ignores errors.
 const TRY: &[u8] = b"redis.pcall(unpack(ARGV))";
-/// A script that runs a command, and a fallback if that fails. ARGV holds the first command's word count, followed by
-/// both commands. The first must reply with a number on success.
+/// A script that runs a command, and then a fallback command if the first fails. ARGV holds the first command's
+/// argument count (including its name), followed by both commands. The first command must reply with a number on
+/// success.
 const EITHER: &[u8] =
     b"local n=ARGV[1]+1 if type(redis.pcall(unpack(ARGV,2,n)))=='table' then redis.pcall(unpack(ARGV,n+1)) end";
 /// A script that replays a duplicate IDMP message. It creates the IDMP record first, so that XADD cannot add an entry.
@@ -38,8 +39,8 @@ const WRAPPED: &[&str] = &[
 
 const MERGE_CATALOG: &[u8] = b"FT._MERGE";
 
-/// Returns the keyless command that merges an encoded [catalog](crate::index_catalog) into the server's. An empty
-/// `catalog` clears the server's catalog.
+/// Returns the keyless command that merges an encoded [catalog](crate::index_catalog) of search indexes into the
+/// server's catalog. An empty `catalog` clears the server's catalog instead.
 pub fn merge_catalog(catalog: &[u8]) -> [&[u8]; 5] {
     [b"EVAL", TRY, b"0", MERGE_CATALOG, catalog]
 }
@@ -100,7 +101,8 @@ pub struct CommandWrapper<'k, F> {
 }
 
 impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
-    /// Emits HPEXPIREAT, HPERSIST or their set equivalents. `head` holds the words before the field count.
+    /// Emits HPEXPIREAT, HPERSIST, SPEXPIREAT or SPERSIST for `fields`, in batches. `head` holds the command name and
+    /// the arguments before the field count.
     pub fn for_fields(&mut self, head: &[&[u8]], fields: &[&[u8]]) {
         for fields in fields.chunks(IDS_MAX) {
             self.attempt(&[head, &[fields.len().to_string().as_bytes()], fields].concat());

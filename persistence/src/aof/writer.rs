@@ -17,8 +17,8 @@ use super::checksum::{AofChecksum, ChecksumWriter};
 use super::manifest::{AofNames, Manifest};
 use crate::storage::{Storage, StorageFile};
 
-/// The error after a failed sync, or if an incomplete write could not be removed. It is unknown which bytes are on
-/// disk, even if a later sync succeeds, so the server must no longer acknowledge writes.
+/// The error returned once a sync has failed or a partial write could not be rolled back. From then on, the contents on
+/// disk are unknown, even if a later sync succeeds, so the server must stop acknowledging writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Poisoned;
 
@@ -41,7 +41,7 @@ pub struct AofWriter<S: Storage> {
     checksum: AofChecksum,
     /// The checksum of the base that the running rewrite has written.
     new_base: AofChecksum,
-    /// There is no base yet, so the current increment is not in the manifest.
+    /// Whether the AOF is waiting for its first base. Until then, the current increment is not in the manifest.
     is_waiting: bool,
     is_poisoned: bool,
 }
@@ -60,7 +60,7 @@ pub struct SyncOutcome {
 }
 
 impl<F: StorageFile> BackgroundSync<F> {
-    /// Syncs the file. Returns when the disk has finished.
+    /// Syncs the file, blocking until the data is on disk.
     pub fn run(mut self) -> SyncOutcome {
         SyncOutcome { size_bytes: self.size_bytes, result: self.file.sync() }
     }
@@ -74,7 +74,7 @@ pub struct BaseSwitch<S> {
     manifest: Manifest,
     /// Whether the increment still has its temporary name, because the AOF has had no base so far.
     is_waiting: bool,
-    /// The manifest on disk names the new base.
+    /// Whether the manifest that lists the new base has been saved.
     is_saved: bool,
 }
 
@@ -105,9 +105,9 @@ impl<S: Storage> BaseSwitch<S> {
 }
 
 impl<S: Storage> AofWriter<S> {
-    /// Opens a loaded AOF for appending. `manifest` comes from the [`super::LoadPlan`]. If it is empty, creates a new AOF
-    /// and calls `write_base` to write its base. `start_offset` is the replication offset at the start of a new
-    /// increment.
+    /// Opens a loaded AOF for appending. `manifest` comes from the [`super::LoadPlan`]. If the manifest is empty,
+    /// creates a new AOF and calls `write_base` to write its base. If an increment has to be created, `start_offset` is
+    /// recorded as its starting replication offset.
     pub fn open(
         storage: S,
         names: AofNames,
@@ -149,7 +149,7 @@ impl<S: Storage> AofWriter<S> {
             is_waiting: false,
             is_poisoned: false,
         };
-        // The server that wrote the loaded files may have crashed before it synced them.
+        // Sync now: the process that wrote the loaded data may have crashed before syncing it.
         writer.sync()?;
         Ok(writer)
     }
@@ -207,8 +207,9 @@ impl<S: Storage> AofWriter<S> {
         self.append(bytes, self.checksum.after(bytes))
     }
 
-    /// Like [`AofWriter::write`], but adds an annotation after the commands. `annotate` receives the checksum of
-    /// everything before the annotation, and appends it to the buffer. `commands` is restored before returning.
+    /// Like [`AofWriter::write`], but adds an annotation after the commands. `annotate` receives the buffer and the
+    /// AOF's checksum up to that point, and must append the annotation. `commands` is truncated to its original length
+    /// before returning.
     pub fn write_with_annotation(
         &mut self,
         commands: &mut Vec<u8>,
@@ -232,8 +233,8 @@ impl<S: Storage> AofWriter<S> {
         Ok(())
     }
 
-    /// Syncs the current increment. After an error, all further writes fail: the kernel may have dropped the pages
-    /// that it could not write, and then reports success for the next sync.
+    /// Syncs the current increment. An error poisons the writer, so all further writes fail. Retrying would be unsafe:
+    /// the kernel may drop the pages that it could not write, and then report success for the next sync.
     pub fn sync(&mut self) -> io::Result<()> {
         self.refuse_if_poisoned()?;
         if let Err(error) = self.file.sync() {
@@ -244,10 +245,10 @@ impl<S: Storage> AofWriter<S> {
         Ok(())
     }
 
-    /// Returns a sync that another thread can run while this one continues to write.
+    /// Prepares a sync to run on another thread while writes continue.
     ///
-    /// Requires: no call of `sync`, `rotate`, `finish_rewrite` or `close` before [`AofWriter::end_sync`]. The kernel
-    /// reports a failure only once, so with two syncs at the same time, one of them could miss it.
+    /// Requires: `sync`, `rotate`, `finish_rewrite` and `close` are not called until [`AofWriter::end_sync`]. The
+    /// kernel reports a write failure only once, so one of two concurrent syncs could miss it.
     pub fn begin_sync(&self) -> io::Result<BackgroundSync<S::File>> {
         self.refuse_if_poisoned()?;
         Ok(BackgroundSync { file: self.file.duplicate(), size_bytes: self.size_bytes })
@@ -263,10 +264,11 @@ impl<S: Storage> AofWriter<S> {
         outcome.result
     }
 
-    /// Begins a rewrite: later writes go to a new increment. The caller must write a snapshot taken now to
-    /// the file from [`AofWriter::create_base`]. After an error, writes continue to go to the old increment.
+    /// Begins a rewrite by switching writes to a new increment. The caller must snapshot the dataset at this point, and
+    /// write the snapshot to the file returned by [`AofWriter::create_base`]. On error, writes continue to go to the
+    /// old increment.
     pub fn rotate(&mut self, start_offset: Option<u64>) -> io::Result<()> {
-        // Without this, a crash could lose the end of this increment and keep the start of the next one.
+        // Sync first, or a crash could lose the end of this increment but keep the start of the next one.
         self.sync()?;
         if self.is_waiting {
             return self.restart_waiting();
@@ -275,8 +277,8 @@ impl<S: Storage> AofWriter<S> {
         let name = manifest.add_incr(&self.names, start_offset);
         let file = self.storage.create(&self.names.path(&name))?;
         if let Err(error) = self.save(&manifest) {
-            // It is unknown whether the manifest on disk contains the new file. Either is correct as long as the file
-            // exists and is empty, so its sequence number must not be used again.
+            // The manifest on disk may or may not list the new file. Both states are valid as long as the file exists
+            // and stays empty, so consume its sequence number to prevent reuse.
             self.manifest.add_incr(&self.names, start_offset);
             self.manifest.incrs.pop();
             return Err(error);
@@ -288,7 +290,7 @@ impl<S: Storage> AofWriter<S> {
         Ok(())
     }
 
-    /// Empties the temporary increment, because the snapshot contains its writes.
+    /// Empties the temporary increment, because the rewrite's snapshot will include those writes.
     fn restart_waiting(&mut self) -> io::Result<()> {
         self.file.truncate(0)?;
         self.checksum = AofChecksum::default();
@@ -302,12 +304,13 @@ impl<S: Storage> AofWriter<S> {
         self.storage.create(&self.names.path(&self.names.temporary_base()))
     }
 
-    /// Sets whether the next base is an RDB file, which decides its name.
+    /// Sets whether the next base is in RDB format, which determines its file extension.
     pub fn set_rdb_base(&mut self, rdb_base: bool) {
         self.names.rdb_base = rdb_base;
     }
 
-    /// Sets the checksum of the next base. Without it, [`AofWriter::checksum`] is wrong after the rewrite.
+    /// Sets the checksum of the new base. Call this before the rewrite ends, or [`AofWriter::checksum`] will be wrong
+    /// afterward.
     pub fn set_base_checksum(&mut self, checksum: AofChecksum) {
         self.new_base = checksum;
     }
@@ -327,9 +330,9 @@ impl<S: Storage> AofWriter<S> {
         result
     }
 
-    /// Like [`AofWriter::finish_rewrite`], for another thread to run while this one continues to write.
+    /// Prepares the file operations of [`AofWriter::finish_rewrite`] to run on another thread while writes continue.
     ///
-    /// Requires: no call of `rotate`, `finish_rewrite` or `close` before [`AofWriter::end_switch`].
+    /// Requires: `rotate`, `finish_rewrite` and `close` are not called until [`AofWriter::end_switch`].
     pub fn begin_switch(&self) -> io::Result<BaseSwitch<S>>
     where
         S: Clone,
@@ -388,7 +391,7 @@ pub(super) fn save_manifest(storage: &impl Storage, names: &AofNames, manifest: 
     let mut file = storage.create(&temporary)?;
     file.write_all(manifest.format().as_bytes())?;
     file.sync()?;
-    // The listed files must be durable before the manifest is.
+    // Sync the directory first: the listed files must be durable before the manifest is.
     storage.sync_dir(&names.dir)?;
     storage.rename(&temporary, &names.path(&names.manifest()))?;
     storage.sync_dir(&names.dir)

@@ -10,7 +10,7 @@ use crate::aof::Manifest;
 use crate::rdb::has_magic;
 use crate::storage::grows_beyond;
 
-/// The maximum length of a line with a count or a length, including its line feed.
+/// The maximum length of a `*<count>` or `$<length>` line, including its line feed.
 const MAX_NUMBER_LINE: u64 = 127;
 /// The maximum length of an annotation.
 const MAX_ANNOTATION: u64 = 1023;
@@ -23,7 +23,7 @@ pub enum AofCheckAction {
     Check,
     /// Truncate the last file after its last valid command. The user must confirm this.
     Fix,
-    /// Truncate the last file at the first timestamp after this one, in seconds since the Unix epoch.
+    /// Truncate the last file at the first `#TS:` annotation later than this time (in seconds since the Unix epoch).
     TruncateToTimestamp(i64),
 }
 
@@ -122,7 +122,7 @@ impl AofChecker<'_> {
         self.conclude(outcome, path, "AOF")
     }
 
-    /// Opens a file and returns the result of `test` for it.
+    /// Opens a file and runs `test` on its first bytes to detect the format.
     fn check_start(
         &mut self,
         path: &Path,
@@ -331,7 +331,7 @@ impl AofChecker<'_> {
         Ok(FileOutcome::Truncated)
     }
 
-    /// Asks the user whether to continue. Returns an error if not.
+    /// Asks the user for confirmation. Returns an error if the user declines.
     fn confirm(&mut self, what: &str) -> Result<(), CheckError> {
         write!(self.out, "{what}\nContinue? [y/N]: ")?;
         self.out.flush()?;
@@ -350,7 +350,7 @@ fn truncate(file: &File, size: u64) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Returns the text of an error as C prints it, without the error number that Rust adds.
+/// Formats an error like C's `strerror`, without the `(os error N)` suffix that Rust adds.
 fn error_text(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_owned()

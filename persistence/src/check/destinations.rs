@@ -18,17 +18,18 @@ pub(super) struct Incompatibilities {
     unsupported: BTreeMap<String, (u64, Vec<Vec<u8>>)>,
     has_unsupported_module: bool,
     pub(super) has_enterprise_opcode: bool,
-    /// The modules that have data outside keys.
+    /// The names of modules that stored auxiliary data (data not tied to a key) in the dump.
     modules: Vec<String>,
     /// The first key of each module type that Balas supports.
     module_keys: Vec<(Module, Vec<u8>)>,
     /// For each feature that only some server versions support, the first key that uses it.
     features: Vec<(&'static Feature, Vec<u8>)>,
-    /// The first function library that Redis cannot load.
+    /// The name of the first function library that uses Valkey's `server` global, which Redis lacks.
     valkey_library: Option<Vec<u8>>,
-    /// The first stream with an ambiguous listpack element, which no single encoding makes readable by all servers.
+    /// The key of the first stream with an ambiguous listpack element. Server versions disagree on how to encode such
+    /// an element's back length, so no encoding works for all of them.
     ambiguous_stream: Option<Vec<u8>>,
-    /// The search indexes of Balas.
+    /// The search index definitions in the dump, which only Balas loads.
     indexes: Catalog,
 }
 

@@ -1,4 +1,4 @@
-//! `redis-check-rdb`.
+//! `redis-check-rdb`: validates an RDB file.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -44,8 +44,8 @@ pub fn check_rdb_command(
     }
 }
 
-/// Checks a file and prints the result. Returns the exit code. `now_ms` is the current time in milliseconds since the
-/// Unix epoch, for the number of expired keys.
+/// Checks a file and prints the result. Returns the exit code. `now_ms` is the current Unix time in milliseconds, used
+/// to count keys that have already expired.
 pub fn check_rdb(path: &Path, mode: RdbCheckScope, now_ms: i64, out: &mut dyn Write) -> io::Result<i32> {
     writeln!(out, "[offset 0] Checking RDB file {}", path.display())?;
     let Ok(file) = File::open(path) else { return Ok(EXIT_FAILURE) };
@@ -73,7 +73,7 @@ pub fn check_rdb(path: &Path, mode: RdbCheckScope, now_ms: i64, out: &mut dyn Wr
         Verdict::Valid => {
             let (dialect, producer) = (check.reader.dialect(), check.reader.producer());
             check.obstacles.has_enterprise_opcode = check.reader.has_enterprise_opcode;
-            // The gzip checksum follows the RDB data.
+            // Read to the end to verify the gzip checksum, which follows the RDB data.
             if is_gzipped && let Err(error) = io::copy(&mut check.reader.into_parts().1, &mut io::sink()) {
                 writeln!(check.out, "--- GZIP ERROR DETECTED ---\n{error}")?;
                 return Ok(EXIT_FAILURE);
@@ -246,7 +246,7 @@ impl<'a> RdbChecker<'a> {
             let key = String::from_utf8_lossy(c_string(key));
             writeln!(out, "[additional info] Reading key '{key}'")?;
         }
-        // Redis prints the type 0 if it has not read a key yet.
+        // Match Redis, which reports type 0 if no key has been read yet.
         if let Some(kind) = kind.or((self.counts.keys == 0).then_some(0)) {
             writeln!(out, "[additional info] Reading type {kind} ({})", kind::name(kind))?;
         }
@@ -267,7 +267,7 @@ impl<'a> RdbChecker<'a> {
 
 const UNEXPECTED_END: &str = "Unexpected EOF reading RDB file";
 
-/// Returns the bytes before the first NUL, as C prints a string.
+/// Returns the bytes before the first NUL, to match the output of C's `%s`.
 fn c_string(bytes: &[u8]) -> &[u8] {
     bytes.split(|&byte| byte == 0).next().unwrap_or_default()
 }

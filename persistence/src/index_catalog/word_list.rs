@@ -1,11 +1,11 @@
-//! Search dictionaries and synonyms. Each is a set of pairs, split across catalog records by the hash of the first
-//! word, so that a change rewrites little data.
+//! Search dictionaries and synonyms. Each is a set of word pairs, split into *parts* by the hash of each pair's first
+//! word. Every part is a separate catalog record, so a change rewrites little data.
 //!
 //! ```text
-//! name:        the name of the list, and one byte for the number of the part
-//! words:       the index of synonyms, or a mark; then the sorted pairs
-//! dictionary:  term, ""
-//! synonyms:    "t" term, group    and    "g" group, term
+//! record name:      the list's name, then the part number as one byte
+//! record words:     the index name (synonyms) or a placeholder (dictionary), then the sorted pairs
+//! dictionary pair:  (term, "")
+//! synonym pairs:    ("t" + term, group) and ("g" + group, term)
 //! ```
 
 use super::{Catalog, Edit, FIRST_RESERVED_ALIAS, Kind, Record};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const PARTS: u8 = 64;
-/// Maximum size of one part. This limits a list to 16 MB, because nodes exchange whole catalogs.
+/// Maximum size of one part, which caps a list at 16 MB. The cap is needed because nodes exchange whole catalogs.
 const PART_BYTES_MAX: usize = 256 << 10;
 /// Approximate encoding overhead per word.
 const WORD_OVERHEAD_BYTES: usize = 6;
@@ -74,7 +74,7 @@ impl WordList {
         !self.pairs_of(term).is_empty()
     }
 
-    /// Returns the terms of a dictionary, in no order.
+    /// Returns a dictionary's terms, in arbitrary order.
     pub fn terms(&self) -> impl Iterator<Item = &[u8]> {
         self.pairs().map(|[term, _]| &term[..])
     }

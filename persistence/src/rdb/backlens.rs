@@ -1,6 +1,6 @@
 //! Handles [ambiguous](keyspace::listpack::is_ambiguous) listpack elements, whose trailing length (backlen) is encoded
-//! differently by different server versions. Redis and Valkey crash on the wrong format. Every type except streams has
-//! an encoding without backlens, which is used for such values.
+//! differently by different server versions. Redis and Valkey crash on the wrong format. Values with such elements are
+//! therefore saved in an encoding without backlens, except for streams, which have no such encoding.
 
 use std::io::Read;
 
@@ -13,7 +13,7 @@ use super::format::{container, kind};
 use super::input::Input;
 use super::walk::{Field, ValueWalker};
 
-/// Returns whether the value has no encoding that all servers can read.
+/// Returns whether the value must be encoded for a specific reader, because no single encoding works for all servers.
 pub fn depends_on_reader(value: &ValueRef<'_>) -> bool {
     matches!(value.object(), Some(Object::Stream(stream)) if stream.has_ambiguous_element())
 }
@@ -40,7 +40,8 @@ pub fn backlens_in_payload(payload: &[u8]) -> Option<Backlens> {
     backlens_in(kind, || Input::with_buffer(value, value.len().min(AMBIGUOUS_LEN_MIN))).ok()?
 }
 
-/// Like [`backlens_in_payload`], for a value without its type byte. Decompresses only the listpacks that are long enough.
+/// Like [`backlens_in_payload`], for a value without its type byte. Decompresses only listpacks long enough to contain
+/// an ambiguous element.
 pub(super) fn backlens_in<R: Read>(
     kind: u8,
     open: impl FnOnce() -> Input<R>,

@@ -37,7 +37,7 @@ impl Value {
         }
     }
 
-    /// Removes state that has expired since the value was saved, such as IDMP records.
+    /// Removes state that has expired since the value was saved, such as a stream's deduplication (IDMP) records.
     #[inline]
     pub fn drop_expired_state(&mut self, now_ms: i64) {
         if let Value::Object(object) = self {
@@ -83,7 +83,7 @@ impl RdbType {
     }
 }
 
-/// Whether `kind` is the type of a value in a file or payload of `dialect`, and not an opcode.
+/// Whether `kind` is a valid value type byte in the given RDB dialect. Returns false for opcodes.
 pub(super) fn is_value_kind(kind: u8, dialect: Dialect) -> bool {
     let last = match dialect {
         Dialect::Redis88 => kind::ARRAY,

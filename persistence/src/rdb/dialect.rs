@@ -28,7 +28,7 @@ pub enum Dialect {
     Valkey92,
 }
 
-/// The two lines of development since Redis 7.2. Neither reads the newer formats of the other.
+/// The two lines of development since Redis 7.2. Neither can read the formats that the other has added since.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fork {
     Redis,
@@ -40,14 +40,14 @@ pub(super) type Header = [u8; 9];
 
 /// The properties of one dialect.
 struct DialectInfo {
-    /// The oldest server of the dialect.
+    /// The name and version of the oldest server that uses this dialect.
     server: &'static str,
-    /// `None` if both forks read the dialect.
+    /// The fork that the dialect belongs to, or `None` if it predates the split.
     fork: Option<Fork>,
     header: &'static Header,
-    /// The number in the header, and at the end of a DUMP payload.
+    /// The RDB version, as written in the file header and the footer of a DUMP payload.
     version: u16,
-    /// The name and the value of the AUX field that says which server has written a file.
+    /// The name and value of the AUX field that identifies a file's writer.
     producer: (&'static str, &'static str),
 }
 
@@ -88,7 +88,7 @@ impl Dialect {
         self.formats().server
     }
 
-    /// Returns the value of the directive `rdb-dialect`.
+    /// Returns the dialect's name as used in the `rdb-dialect` directive.
     pub fn name(self) -> String {
         self.server().to_ascii_lowercase().replace(' ', "-")
     }
@@ -111,7 +111,7 @@ impl Dialect {
         self.formats().producer
     }
 
-    /// Whether the servers of this dialect read what is written in `other`.
+    /// Whether servers of this dialect can read data written in `other`.
     pub fn reads(self, other: Dialect) -> bool {
         let is_common = other.version() <= Dialect::Redis72.version();
         other.version() <= self.version() && (is_common || other.fork() == self.fork())
@@ -127,7 +127,8 @@ impl Dialect {
         let numbers = std::str::from_utf8(version).ok()?.split('.').map(|number| number.parse().ok());
         let [major, minor, _patch]: [u8; 3] = numbers.collect::<Option<Vec<u8>>>()?.try_into().ok()?;
         Some(match (fork, (major, minor)) {
-            // A development build's version number (255) does not indicate which formats it reads.
+            // A development build's version number (255) does not indicate which formats it reads, so use the newest
+            // dialect common to both forks.
             (_, (u8::MAX, _)) => Dialect::Redis72,
             (Fork::Valkey, (10.., _) | (9, 2..)) => Dialect::Valkey92,
             (Fork::Valkey, (9, 1)) => Dialect::Valkey9,
@@ -137,12 +138,12 @@ impl Dialect {
             (Fork::Redis, (8, 8..)) => Dialect::Redis88,
             (Fork::Redis, (8, _) | (7, 4..)) => Dialect::Redis74,
             (Fork::Redis, (7, 0)) => Dialect::Redis70,
-            // Servers before 7.0 cannot read any dialect, so choosing the oldest would not help them.
+            // This arm also covers versions before 7.0. They cannot read any dialect, so `Redis70` would not help them.
             (Fork::Redis, _) => Dialect::Redis72,
         })
     }
 
-    /// Returns the dialect of the server that has written a file, if this AUX field names it.
+    /// Returns the dialect of a file's writer from a `redis-ver` or `valkey-ver` AUX field, or `None` for other fields.
     pub fn of_producer(name: &[u8], value: &[u8]) -> Option<Dialect> {
         match name {
             b"redis-ver" => Dialect::of_server(Fork::Redis, value),
@@ -159,7 +160,7 @@ impl Dialect {
         }
     }
 
-    /// Returns the oldest dialect that reads files and payloads of an RDB version, or `None` if Balas does not know it.
+    /// Returns the oldest dialect that can read the given RDB version, or `None` if the version is unknown.
     pub fn of_version(version: u32) -> Option<Dialect> {
         let newest_of_redis = u32::from(Dialect::newest_of(Fork::Redis).version());
         let reads = |dialect: &Dialect| match u32::from(dialect.version()) {

@@ -19,16 +19,16 @@ use crate::crc64::crc64;
 /// Minimum initial payload capacity, enough for most inline collections.
 const SMALL_BYTES: usize = 224;
 
-/// Serializes a value in the oldest dialect that can represent it, so that old servers can restore it. If Redis and
-/// Valkey encode it differently, Redis' encoding is used.
+/// Serializes a value in the oldest dialect (RDB format variant) that can represent it, so that old servers can restore
+/// it. If Redis and Valkey encode the value differently, Redis' encoding is used.
 pub fn dump(value: ValueRef<'_>, compress: bool) -> Vec<u8> {
     let dialect = Dialect::Redis70.or_newer(Features::of(&value), Fork::Redis);
     dump_as(value, dialect, compress)
 }
 
-/// Serializes a value in a dialect.
+/// Serializes a value in the given dialect.
 ///
-/// Requires: the dialect [can hold](Features::fit) the value.
+/// Requires: the dialect [can represent](Features::fit) the value.
 pub fn dump_as(value: ValueRef<'_>, dialect: Dialect, compress: bool) -> Vec<u8> {
     let encoder = Encoder::new(EncodeOptions { dialect, compress, ..EncodeOptions::default() });
     let size_hint = match &value {
@@ -72,7 +72,7 @@ pub enum RestoreError {
     /// The payload is too short, its version is too new, or its checksum is wrong: "DUMP payload version or checksum
     /// are wrong".
     Footer,
-    /// "Bad data format".
+    /// The value cannot be decoded: "Bad data format".
     Value(RdbError),
 }
 
@@ -101,12 +101,12 @@ pub fn restore_unverified(payload: &[u8], limits: &Limits) -> Result<Value, Rest
     decode(body, dialect, limits).map_err(RestoreError::Value)
 }
 
-/// Returns the oldest dialect that reads the version of a payload, or `None` if the version is unknown.
+/// Returns the oldest dialect that can read the payload's RDB version, or `None` if the version is unknown.
 pub fn version_of(payload: &[u8]) -> Option<Dialect> {
     split_footer(payload).map(|(_, dialect, _)| dialect)
 }
 
-/// Returns the payload without its footer, and its dialect. Returns `None` if the version or the checksum is wrong.
+/// Verifies the footer, and returns the payload's body and dialect. Returns `None` if the version or checksum is wrong.
 pub(super) fn check_footer(payload: &[u8]) -> Option<(&[u8], Dialect)> {
     let (body, dialect, checksum) = split_footer(payload)?;
     // During an atomic slot migration, Redis 8 sends payloads with a zero checksum, and the target forwards them to its
@@ -116,7 +116,7 @@ pub(super) fn check_footer(payload: &[u8]) -> Option<(&[u8], Dialect)> {
         .then_some((body, dialect))
 }
 
-/// Returns the payload without its footer, its dialect and its checksum. Returns `None` if the version is unknown.
+/// Splits a payload into its body, dialect and checksum. Returns `None` if it is too short or the version is unknown.
 fn split_footer(payload: &[u8]) -> Option<(&[u8], Dialect, &[u8])> {
     let (body, footer) = payload.split_last_chunk::<FOOTER_BYTES>()?;
     let (version, checksum) = footer.split_first_chunk::<2>()?;

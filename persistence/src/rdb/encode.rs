@@ -11,11 +11,11 @@ use super::types::Codec;
 use crate::pieces::StreamingBuffer;
 use keyspace::types::lzf;
 
-/// The length of the longest string that is not compressed.
+/// Strings of up to this many bytes are never compressed.
 const LZF_MAX_UNCOMPRESSED: usize = 20;
 /// The minimum number of bytes that compression must save.
 const LZF_MIN_SAVED: usize = 4;
-/// Longer strings are compressed in blocks of this size, with pauses between them.
+/// The block size for compressing long strings. The encoder can pause between blocks.
 const LZF_BLOCK_BYTES: usize = 32 * 1024;
 /// Compression of a long string is abandoned once the output exceeds the input by this many bytes.
 const LZF_MAX_LOST: usize = 256 * 1024;
@@ -23,8 +23,8 @@ const MAX_LEN_BYTES: usize = 9;
 /// The length of the longest decimal text of a 32-bit integer.
 const MAX_I32_TEXT: usize = 11;
 
-/// Which access data to save with each entry, depending on `maxmemory-policy`. `now_ms` is the time of the snapshot, so
-/// keys can have later access times.
+/// Which access data to save with each entry, depending on `maxmemory-policy`. `now_ms` is the time of the snapshot; a
+/// key accessed during the save can have a later access time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AccessEncoding {
     None,
@@ -41,9 +41,9 @@ pub enum AccessEncoding {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EncodeOptions {
-    /// Must be able to [represent](super::Features::fit) all encoded values.
+    /// The RDB format variant to write. It must be able to [represent](super::Features::fit) all encoded values.
     pub dialect: Dialect,
-    /// `rdbcompression`.
+    /// Whether to compress strings with LZF (`rdbcompression`).
     pub compress: bool,
     pub access: AccessEncoding,
 }
@@ -54,7 +54,7 @@ impl Default for EncodeOptions {
     }
 }
 
-/// Appends encoded entries to buffers. Contains only its options, so several threads can use the same encoder.
+/// Appends encoded entries to buffers. An encoder has no mutable state, so threads can share it.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Encoder {
     options: EncodeOptions,
@@ -85,7 +85,8 @@ impl Encoder {
         self.parts(out, entry.key(), entry.expire_at_ms(), entry.access(), entry.value());
     }
 
-    /// Like [`Encoder::entry`], for the parts of an entry whose slot is no longer locked.
+    /// Like [`Encoder::entry`], but takes the entry's fields separately, so that it can run after the slot lock has
+    /// been released.
     pub fn parts(
         &self,
         out: &mut Vec<u8>,
@@ -97,7 +98,7 @@ impl Encoder {
         self.parts_in_pieces(&mut StreamingBuffer::whole(out), key, expire_at_ms, access, value);
     }
 
-    /// Like [`Encoder::parts`], for a large value.
+    /// Like [`Encoder::parts`], but flushes `out` as it goes, so that a large value is not buffered in full.
     pub fn parts_in_pieces(
         &self,
         out: &mut StreamingBuffer<'_, '_>,
@@ -198,7 +199,7 @@ impl Encoder {
         parts.for_each(|part| out.extend_in_pieces(part.as_ref()));
     }
 
-    /// Appends a string that is not the text of an integer.
+    /// Like `Encoder::string`, but never uses the integer encoding.
     pub(super) fn blob(&self, out: &mut Vec<u8>, bytes: &[u8]) {
         if self.options.compress && bytes.len() > LZF_MAX_UNCOMPRESSED && put_compressed(out, bytes) {
             return;
@@ -208,7 +209,7 @@ impl Encoder {
     }
 }
 
-/// Begins a string of `len` bytes. Its compressed bytes must follow.
+/// Appends the header of an LZF string whose uncompressed length is `len`. The caller must append the compressed bytes.
 pub(super) fn put_lzf_header(out: &mut Vec<u8>, compressed_len: usize, len: usize) {
     out.push(length::ENCODED << 6 | encoding::LZF);
     put_len(out, compressed_len as u64);
@@ -244,7 +245,7 @@ fn compress_in_blocks(
 fn put_compressed(out: &mut Vec<u8>, bytes: &[u8]) -> bool {
     let start = out.len();
     out.push(length::ENCODED << 6 | encoding::LZF);
-    // The compressed length is written before the compressed bytes, but known after them. Reserve enough bytes for it.
+    // Reserve room for the compressed length, which precedes the data but is not known until after compression.
     let most_bytes = bytes.len() - LZF_MIN_SAVED;
     let reserved = len_bytes(most_bytes as u64);
     let len_at = out.len();
@@ -306,7 +307,7 @@ pub(super) fn put_int_string(out: &mut Vec<u8>, value: i64) {
     }
 }
 
-/// Appends a string that is a 32-bit integer. If `value` needs more bits, returns false and appends nothing.
+/// Appends `value` as an integer-encoded RDB string. If it does not fit in 32 bits, returns false and appends nothing.
 fn put_small_int(out: &mut Vec<u8>, value: i64) -> bool {
     let (encoding, width) = match value {
         -0x80..=0x7F => (encoding::INT8, 1),

@@ -33,7 +33,7 @@ pub enum RdbError {
     },
     Unsupported {
         offset: u64,
-        /// The key, if the data is the value of a key in a file.
+        /// The key whose value is unsupported. `None` for DUMP payloads and for records that are not keys.
         key: Option<Vec<u8>>,
         what: Unsupported,
     },
@@ -48,15 +48,15 @@ pub enum Unsupported {
     VectorSet,
     /// Another built-in Redis or Valkey type.
     Type(&'static str),
-    /// A Roaring bitmap that is longer than a string can be.
+    /// A Roaring bitmap that exceeds the maximum string length.
     LongBitmap,
     /// A record other than a key. The text describes the record and how to avoid it.
     Record(&'static str),
-    /// A value of the named module's type.
+    /// A value of the named module type.
     Module(String),
-    /// A module's value in the format of the release candidates of Redis 4.0.
+    /// A module value in the format used by Redis 4.0 release candidates.
     ModulePreRelease,
-    /// A function in the format of the release candidates of Redis 7.0.
+    /// A function in the format used by Redis 7.0 release candidates.
     FunctionPreRelease,
 }
 

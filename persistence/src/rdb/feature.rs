@@ -15,10 +15,10 @@ pub struct Feature {
     pub(crate) what: &'static str,
     /// The oldest dialect of each fork that supports the feature.
     pub(crate) dialects: &'static [Dialect],
-    /// If true, other dialects cannot represent the value at all. If false, their servers get the value without the
-    /// feature.
+    /// If true, dialects without the feature cannot represent the value at all. If false, their servers receive the
+    /// value with the feature omitted.
     pub(crate) is_essential: bool,
-    /// Returns a key with this feature, if there is one. Must not walk through the dataset.
+    /// Returns a key with this feature, if there is one. Must not scan the whole dataset.
     pub(crate) first_key: fn(&Keyspace) -> Option<Box<[u8]>>,
 }
 
@@ -40,7 +40,7 @@ impl Feature {
         dialect.reads_any(self.dialects)
     }
 
-    /// Whether a value with this feature can be written in a dialect.
+    /// Whether a value with this feature can be written in `dialect`, if necessary by omitting the feature.
     pub fn fits(&self, dialect: Dialect) -> bool {
         !self.is_essential || self.is_in(dialect)
     }
@@ -56,7 +56,7 @@ impl Feature {
     }
 }
 
-/// A key that a dialect cannot hold, and the reason.
+/// A key that a dialect cannot represent, and the feature responsible.
 #[derive(Clone, Debug)]
 pub struct IncompatibleKey {
     pub key: Box<[u8]>,
@@ -66,9 +66,9 @@ pub struct IncompatibleKey {
 /// The features of a value or dataset, summarized by their effect on each dialect. The default means no features.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Features {
-    /// A bit for each dialect that cannot hold the data.
+    /// A bitmask of the dialects that cannot represent the data at all.
     unfit: u16,
-    /// A bit for each dialect that lacks one of the features.
+    /// A bitmask of the dialects that lack at least one of the features, essential or not.
     lacking: u16,
 }
 
@@ -82,7 +82,7 @@ impl Features {
         Feature::all().filter(|feature| (feature.first_key)(keyspace).is_some()).collect()
     }
 
-    /// Whether a dialect can hold the data.
+    /// Whether `dialect` can represent the data, if necessary by omitting nonessential features.
     pub fn fit(self, dialect: Dialect) -> bool {
         self.unfit & 1 << dialect as u8 == 0
     }
@@ -106,7 +106,7 @@ impl<'f> FromIterator<&'f Feature> for Features {
 }
 
 impl Dialect {
-    /// Returns the first key that this dialect cannot hold.
+    /// Returns the first key that this dialect cannot represent.
     ///
     /// Requires: the caller holds no slot lock.
     pub fn first_unfit_key(self, keyspace: &Keyspace) -> Option<IncompatibleKey> {
@@ -114,8 +114,9 @@ impl Dialect {
         unfit.find_map(|feature| Some(IncompatibleKey { key: (feature.first_key)(keyspace)?, feature }))
     }
 
-    /// Returns this dialect if it can represent `features`, or else the next dialect of its fork that can. `fork` is
-    /// used if this dialect predates the split. Falls back to the other fork if only that one can represent the data.
+    /// Returns this dialect if it can represent `features`, or else the next dialect of the same fork that can. If this
+    /// dialect predates the split between Redis and Valkey, `fork` selects the fork. The other fork is used as a last
+    /// resort.
     pub fn or_newer(self, features: Features, fork: Fork) -> Dialect {
         let fork = self.fork().unwrap_or(fork);
         let newer = Dialect::ALL.into_iter().filter(|newer| newer.fork() == Some(fork) && newer.reads(self));

@@ -12,18 +12,18 @@ pub mod opcode {
     pub const RAM_LRU: u8 = 107;
     /// Redis Enterprise: a slot number.
     pub const SLOT_NUMBER: u8 = 121;
-    /// Redis 8.12: BLESS protects the next key from eviction.
+    /// Redis 8.12: marks the next key as protected from eviction by the BLESS command.
     pub const NO_EVICT: u8 = 241;
-    /// Redis 8.10: the names of fields that hashes share.
+    /// Redis 8.10: a hash template, which is a list of field names shared by several hashes.
     pub const HASH_TEMPLATE: u8 = 242;
-    /// Valkey 9.2: a command that has arrived during a full sync without a fork.
+    /// Valkey 9.2: a command that the master received during a forkless full sync.
     pub const COMMAND: u8 = 242;
-    /// Valkey 9: the name of an atomic migration that is importing slots, and their ranges.
+    /// Valkey 9: the name and slot ranges of an atomic slot import in progress.
     pub const SLOT_IMPORT: u8 = 243;
     /// Since Redis 7.4, in cluster mode: the slot, its number of keys, and the number of keys with an expire time.
     pub const SLOT_INFO: u8 = 244;
     pub const FUNCTION2: u8 = 245;
-    /// A function in the format of the release candidates of Redis 7.0.
+    /// A function in the format used by Redis 7.0 release candidates.
     pub const FUNCTION_PRE_GA: u8 = 246;
     pub const MODULE_AUX: u8 = 247;
     pub const IDLE: u8 = 248;
@@ -36,7 +36,7 @@ pub mod opcode {
     pub const EOF: u8 = 255;
 }
 
-/// The first byte of a key: the type and encoding of its value.
+/// The first byte of a key's record, which gives the type and encoding of the value.
 pub mod kind {
     pub const STRING: u8 = 0;
     pub const LIST: u8 = 1;
@@ -86,7 +86,7 @@ pub mod kind {
     pub const GCRA: u8 = 36;
     /// Valkey 9: a hash with expiring fields. From 22 on, Valkey and Redis assign the same numbers to different types.
     pub const HASH_2: u8 = 22;
-    /// Valkey 9.2.
+    /// Valkey 9.2: the `pathhash` type, which Balas does not support.
     pub const PATH_HASH: u8 = 23;
 
     /// Returns the name of a type in the output of `redis-check-rdb`.
@@ -146,15 +146,15 @@ pub mod container {
 pub mod length {
     pub const BITS_6: u8 = 0;
     pub const BITS_14: u8 = 1;
-    /// Compared with the whole first byte, not just its top two bits.
+    /// A 32-bit length follows. This value is the whole first byte, not just its top two bits.
     pub const BITS_32: u8 = 0x80;
-    /// Compared with the whole first byte, not just its top two bits.
+    /// A 64-bit length follows. This value is the whole first byte, not just its top two bits.
     pub const BITS_64: u8 = 0x81;
     /// Not a length. The lowest six bits are the [`encoding`](super::encoding) of a string.
     pub const ENCODED: u8 = 3;
 }
 
-/// The encoding of a string that does not begin with its length.
+/// The special string encodings, used in place of a plain length prefix.
 pub mod encoding {
     pub const INT8: u8 = 0;
     pub const INT16: u8 = 1;
@@ -171,26 +171,26 @@ pub mod module {
     pub const DOUBLE: u64 = 4;
     pub const STRING: u64 = 5;
 
-    /// The name of the type of a vector set, which Redis 8 implements as a module.
+    /// The module type name of vector sets, which Redis 8 implements as a module.
     pub const VECTOR_SET: &str = "vectorset";
 
     /// The alphabet of module type names. An ID consists of nine 6-bit characters and a 10-bit version.
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     pub const VERSION_MAX: u64 = 1023;
 
-    /// Returns the ID of a version of a module's type.
+    /// Packs a module type's name and encoding version into an ID.
     pub fn id(name: &str, version: u64) -> u64 {
         let bits = |letter| LETTERS.iter().position(|&known| known == letter).unwrap_or(0) as u64;
         name.bytes().fold(0, |id, letter| id << 6 | bits(letter)) << VERSION_MAX.count_ones() | version
     }
 
-    /// Returns the name of a module's type.
+    /// Extracts the name from a module type ID.
     pub fn name(id: u64) -> String {
         (0..9).map(|index| char::from(LETTERS[(id >> (58 - 6 * index)) as usize & 63])).collect()
     }
 }
 
-/// The types of the elements of an array.
+/// The element types of a Redis 8.8 array.
 pub mod array {
     pub const STRING: u64 = 0;
     pub const INT: u64 = 1;
@@ -201,7 +201,7 @@ pub mod array {
 /// The length of the version and the checksum at the end of a DUMP payload.
 pub const FOOTER_BYTES: usize = 10;
 
-/// The AUX field with the dictionary of `value-compression`.
+/// The AUX field that holds the `value-compression` dictionary.
 pub const DICTIONARY_FIELD: &[u8] = b"balas-dictionary";
 
 /// The AUX field that describes an unfinished restore. Only `balas restore` interprets its contents.

@@ -1,4 +1,4 @@
-//! Reads bytes from a file or socket, and computes their offset and checksum.
+//! A buffered reader for RDB data from a file or socket. It tracks the current offset and a running checksum.
 
 use std::io::{ErrorKind, Read};
 
@@ -6,8 +6,8 @@ use super::error::RdbError;
 use crate::crc64::crc64;
 
 const BUFFER_BYTES: usize = 64 << 10;
-/// The maximum number of bytes that are allocated for a string before they are read. A damaged file can contain a
-/// length that is much too large.
+/// Maximum number of bytes to allocate for a string before reading it. The declared length cannot be trusted, because
+/// the file may be corrupt.
 const PREALLOCATED_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Input<R> {
@@ -15,7 +15,7 @@ pub(crate) struct Input<R> {
     buffer: Vec<u8>,
     /// The position of the next byte in the buffer.
     at: usize,
-    /// The checksum contains the bytes of the buffer before this position.
+    /// The position in the buffer up to which `crc` has been computed.
     summed: usize,
     /// The offset of the buffer in the file.
     base: u64,
@@ -44,7 +44,7 @@ impl<R: Read> Input<R> {
         self.crc
     }
 
-    /// Advances the offset past `len` file bytes that the underlying reader skips.
+    /// Advances the offset by `len`, to account for file bytes that the underlying reader omits.
     pub(crate) fn note_gap(&mut self, len: u64) {
         self.base += len;
     }
@@ -76,7 +76,7 @@ impl<R: Read> Input<R> {
         Ok(bytes)
     }
 
-    /// Returns the next `len` bytes if they are in the buffer.
+    /// Consumes and returns the next `len` bytes, if all of them are already buffered.
     #[inline]
     pub(crate) fn buffered(&mut self, len: u64) -> Option<&[u8]> {
         let bytes = self.buffer[self.at..].get(..usize::try_from(len).ok()?)?;
@@ -84,7 +84,7 @@ impl<R: Read> Input<R> {
         Some(bytes)
     }
 
-    /// Returns the next `len` bytes. Memory is allocated while they are read, so a wrong length does not exhaust it.
+    /// Reads the next `len` bytes. The allocation grows as the data arrives, so a corrupt length cannot exhaust memory.
     #[inline]
     pub(crate) fn bytes(&mut self, len: u64) -> Result<Vec<u8>, RdbError> {
         self.buffered(len).map(<[u8]>::to_vec).map_or_else(|| self.unbuffered_bytes(len), Ok)
@@ -141,7 +141,7 @@ impl<R: Read> Input<R> {
         }
     }
 
-    /// Adds the buffer to the checksum and removes its bytes.
+    /// Updates the checksum with the buffered bytes, then empties the buffer.
     ///
     /// Requires: the buffer has been fully consumed.
     fn clear_buffer(&mut self) {
@@ -174,7 +174,8 @@ impl<R: Read> Input<R> {
         &self.inner
     }
 
-    /// Like [`Input::into_parts`], for a reader that will deliver another file. Offsets then count from its start.
+    /// Resets the offset and checksum, so that a new file can be read from the same reader. Returns the unconsumed
+    /// bytes and the reader, like [`Input::into_parts`].
     pub(crate) fn restart(&mut self) -> (Vec<u8>, &mut R) {
         let unread = self.buffer.drain(..).skip(self.at).collect();
         (self.at, self.summed, self.base, self.crc) = (0, 0, 0, 0);

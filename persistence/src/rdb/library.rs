@@ -1,14 +1,14 @@
 //! Detects function libraries that only Valkey can load, by scanning their tokens without running them.
 
-/// Returns the name in the first line of a library.
+/// Returns the library name from the `name=` option on the shebang line, or an empty slice if there is none.
 pub fn name(code: &[u8]) -> &[u8] {
     let line = code.split(|&byte| byte == b'\n').next().unwrap_or_default();
     let is_name = |word: &&[u8]| word.get(..5).is_some_and(|start| start.eq_ignore_ascii_case(b"name="));
     line.split(u8::is_ascii_whitespace).find(is_name).map_or(&[], |word| &word[5..])
 }
 
-/// Returns whether a library uses the global `server`, which Redis lacks, at the top level or to call
-/// `register_function`.
+/// Returns whether a library needs the Valkey-only global `server` in order to load: that is, whether it uses `server`
+/// at the top level or calls `server.register_function`.
 pub fn needs_server_global(code: &[u8]) -> bool {
     let body = &code[code.iter().position(|&byte| byte == b'\n').unwrap_or(code.len())..];
     let tokens: Vec<&[u8]> = Tokens(body).collect();

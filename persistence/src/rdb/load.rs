@@ -35,10 +35,10 @@ pub trait Sink {
     /// Called for a module's auxiliary (non-key) data, which is skipped.
     fn module_data(&mut self, _name: &str) {}
 
-    /// Called for a collection without elements, which is not loaded.
+    /// Called for a key that is skipped because its collection is empty.
     fn empty_key(&mut self, _key: &[u8]) {}
 
-    /// Called after each event with the number of bytes read so far. An error ends the loading.
+    /// Called after each event with the number of bytes read so far. Returning an error aborts the load.
     fn progress(&mut self, _offset: u64) -> Result<(), Self::Error> {
         Ok(())
     }
@@ -70,9 +70,9 @@ impl<E: std::error::Error + 'static> std::error::Error for LoadError<E> {}
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LoadReport {
     pub version: u32,
-    /// The oldest dialect that reads this version.
+    /// The oldest dialect (Redis or Valkey release) that can read this RDB version.
     pub dialect: Dialect,
-    /// The dialect of the server that has written the file.
+    /// The dialect of the server that wrote the file.
     pub producer: Dialect,
     /// The number of loaded entries.
     pub keys: u64,
@@ -81,7 +81,8 @@ pub struct LoadReport {
     pub checksum: Checksum,
 }
 
-/// Loads the file up to its EOF opcode and checksum. If an AOF follows, its first bytes are in [`Reader::into_parts`].
+/// Loads the file up to and including its EOF opcode and checksum. If the RDB data is an AOF preamble, call
+/// [`Reader::into_parts`] afterward to recover the AOF bytes that were read ahead.
 pub fn load<S: Sink>(reader: &mut Reader<'_>, sink: &mut S) -> Result<LoadReport, LoadError<S::Error>> {
     let (mut keys, mut empty_keys_skipped) = (0, 0);
     let checksum = loop {

@@ -6,9 +6,9 @@
 //!  RESTORE  ◀── RawEncoding ◀── Scanner (bytes ▶ keys with encoded values) ◀──────────────────── file, socket
 //! ```
 //!
-//! **Invariant:** damaged or malicious input cannot cause a panic or a huge allocation. Memory for a string is
-//! allocated while its bytes arrive, and each value is validated completely before it is returned. Only a valid
-//! Roaring bitmap can be much larger than its input: as large as SETBIT can make a string.
+//! **Invariant:** corrupt or malicious input cannot cause a panic or a huge allocation. Memory for a string is
+//! allocated as its bytes arrive, and each value is fully validated before it is returned. The one exception to the
+//! allocation rule is a valid Roaring bitmap, which can expand to the largest string that SETBIT can create.
 
 mod backlens;
 mod decode;

@@ -4,8 +4,9 @@
 //!  ID │ UINT length │ DOUBLE 8 bytes │ STRING string │ … │ EOF
 //! ```
 //!
-//! Codecs for these types use `MODULE_2` and declare no [features](super::Feature), because all dialects share this
-//! encoding. Whether a server supports the type depends on its [modules](keyspace::ValueType::MODULE) instead.
+//! Codecs for these types use `MODULE_2` and declare no [features](super::Feature), because the encoding is the same in
+//! every supported Redis and Valkey version. Whether a server can load the value depends instead on which
+//! [modules](keyspace::ValueType::MODULE) it has.
 
 use std::io::Read;
 
@@ -24,7 +25,7 @@ impl RdbType {
     }
 }
 
-/// Appends the items of a value. [`ModuleWriter::end`] must follow the last one.
+/// Writes the items of a module value. Call [`ModuleWriter::end`] after the last item.
 pub(super) struct ModuleWriter<'w, 'b, 't> {
     encoder: &'w Encoder,
     out: &'w mut StreamingBuffer<'b, 't>,
@@ -94,7 +95,7 @@ impl<R: Read> Input<R> {
         self.string_in_pieces(take)
     }
 
-    /// Must follow the last item.
+    /// Reads the EOF opcode that ends the value. Must be called after the last item.
     pub(crate) fn module_end(&mut self) -> Result<(), RdbError> {
         self.module_code(module::EOF)
     }

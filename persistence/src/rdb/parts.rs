@@ -36,7 +36,7 @@ pub enum Part<'p> {
 pub struct Payload<'p> {
     pub form: RawEncoding,
     pub value: &'p [u8],
-    /// Empty if the value has no [supplement](super::supplement).
+    /// Extra value state that only Balas reads (see [supplement](super::supplement)). Empty if there is none.
     pub supplement: &'p [u8],
 }
 
@@ -63,8 +63,8 @@ impl<'p> Payload<'p> {
         let failed = |source| RdbError::Io { offset: 0, source };
         let (mut body, mut head) = (payload.take(len.saturating_sub(FOOTER_BYTES as u64)), Vec::new());
         (&mut body).take(HEAD_BYTES).read_to_end(&mut head).map_err(failed)?;
-        // The version is at the end, so guess the fork from the type byte. Only two type numbers conflict, and Redis
-        // used those only in release candidates.
+        // The RDB version is in the footer, which has not been read yet, so infer Redis or Valkey from the type byte.
+        // The two forks disagree on only two type numbers, and Redis used those only in release candidates.
         let is_of_valkey = matches!(head.first(), Some(&(kind::HASH_2 | kind::PATH_HASH)));
         let form = RawEncoding::of_head(
             &head,
@@ -78,7 +78,8 @@ impl<'p> Payload<'p> {
         dialect.filter(fits).map(drop).ok_or(BAD_FOOTER)
     }
 
-    /// Appends what precedes the value of this key in an RDB file.
+    /// Appends the start of an RDB key record: the supplement and expire time (if any), the type byte and the key. The
+    /// caller appends the value.
     pub fn append_key(&self, out: &mut Vec<u8>, key: &[u8], expire_at_ms: Option<i64>) {
         let put_string = |out: &mut Vec<u8>, text: &[u8]| {
             put_len(out, text.len() as u64);
@@ -100,7 +101,8 @@ impl<'p> Payload<'p> {
         put_string(out, key);
     }
 
-    /// Checks that the encoded value ends exactly where the payload says, so that it can be embedded in an RDB file.
+    /// Checks that `self.value` holds exactly one encoded value, with no trailing bytes, so that it can be embedded in
+    /// an RDB file.
     pub fn check_length(&self) -> Result<(), RdbError> {
         let (mut input, kind) = (Input::with_buffer(self.value, self.value.len()), self.form.form.kind);
         if super::types::hash::TEMPLATE_KINDS.contains(&kind) {
@@ -117,7 +119,7 @@ impl<'p> Payload<'p> {
 }
 
 impl RawEncoding {
-    /// Reads the beginning of a payload.
+    /// Determines the encoding from the start of a payload: the type byte and, for a module value, the module ID.
     fn of_head(head: &[u8], dialect: Dialect) -> Result<RawEncoding, RdbError> {
         let (&kind, rest) = head.split_first().ok_or(RdbError::Eof { offset: 0 })?;
         if !is_value_kind(kind, dialect) {
@@ -127,7 +129,7 @@ impl RawEncoding {
         Ok(RawEncoding { form: RdbType { kind, module_id }, dialect })
     }
 
-    /// Returns the name of a type that Balas lacks.
+    /// Returns the name of the value's type if Balas does not support that type.
     pub fn unsupported_type(self) -> Option<String> {
         let what = self.form.unsupported().filter(|_| !self.is_supported())?;
         Some(what.type_name().unwrap_or("module").to_owned())
@@ -152,7 +154,7 @@ impl RawEncoding {
     /// Decodes a value incrementally, as far as its encoding allows. The supplement is either passed in, or follows the
     /// value as in a DUMP payload.
     ///
-    /// Requires: the form [is supported](RawEncoding::is_supported).
+    /// Requires: the encoding [is supported](RawEncoding::is_supported).
     pub fn read_parts(
         self,
         value: &mut dyn Read,
@@ -163,7 +165,8 @@ impl RawEncoding {
         if kind == kind::STRING {
             return input.string_in_pieces(|piece| take(Part::Text(piece)));
         }
-        // In the oldest stream encoding, groups cannot be decoded without the entries.
+        // The oldest stream encoding must be decoded whole, because its consumer groups cannot be decoded without the
+        // entries.
         if kind == kind::STREAM_LISTPACKS
             || ValueLayout::of(kind, self.dialect).and_then(ValueLayout::items).is_none()
         {

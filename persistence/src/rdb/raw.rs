@@ -1,6 +1,6 @@
 //! Validates the encoded values that a [`Scanner`](super::Scanner) returns, and converts them for another server: into
 //! a RESTORE payload, or into commands that rebuild a large collection. A `supplement` is extra value state that only
-//! Balas reads, and is usually empty.
+//! Balas reads, and is usually empty. A *dialect* is the RDB format of a particular Redis or Valkey release.
 
 use std::io::{self, Read, Write};
 
@@ -26,7 +26,7 @@ use crate::crc64::crc64;
 pub(super) const PART_BYTES: u64 = 128 << 10;
 const COPY_BYTES: usize = 64 << 10;
 
-/// The server that gets a value.
+/// The kind of server that a value is sent to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recipient {
     /// A Balas node, which reads all dialects.
@@ -90,7 +90,7 @@ impl RawEncoding {
         self.form.value_type(self.dialect)
     }
 
-    /// Whether Balas has this type.
+    /// Returns whether Balas supports the value's type.
     pub fn is_supported(self) -> bool {
         self.value_type().is_some()
     }
@@ -138,14 +138,15 @@ impl RawEncoding {
         Ok(value)
     }
 
-    /// Returns a key as a server stores it, or `None` for an empty collection.
+    /// Decodes a value into a keyspace entry. Returns `None` for an empty collection.
     pub fn entry(self, key: &[u8], value: &[u8], supplement: &[u8]) -> Result<Option<Entry>, RdbError> {
         Ok(self.decode(value, supplement)?.map(|value| value.into_entry(key, None)))
     }
 
-    /// Validates a value. Returns `None` for an empty collection, which no server loads.
+    /// Validates a value and returns its memory footprint, or `None` for an empty collection, which servers skip when
+    /// loading.
     ///
-    /// Requires: the form [is supported](RawEncoding::is_supported).
+    /// Requires: the encoding [is supported](RawEncoding::is_supported).
     pub(super) fn check(
         self,
         key: &[u8],
@@ -169,7 +170,8 @@ impl RawEncoding {
         if self.value_type() != Some(Type::Stream) {
             return self.decode(&part, &[]);
         }
-        // Append the minimal trailer of the oldest stream encoding: a length (ignored), a last ID, and zero groups.
+        // Make the nodes decodable as a complete stream by appending the minimal trailer of the oldest stream encoding:
+        // a length (ignored), a last ID, and zero groups.
         [0, u64::MAX, u64::MAX, 0].into_iter().for_each(|number| put_len(&mut part, number));
         RawEncoding { form: RdbType { kind: kind::STREAM_LISTPACKS, ..self.form }, ..self }.decode(&part, &[])
     }
@@ -185,7 +187,8 @@ impl RawEncoding {
         Ok((len, self.decode(&[&[0, 0], &tail[input.offset() as usize..]].concat(), supplement)?))
     }
 
-    /// Reads a large collection or the nodes of a stream, and passes them to `take` as small values.
+    /// Reads a large collection or the nodes of a stream, and passes the contents to `take` as a series of small
+    /// values.
     pub(crate) fn for_each_part<E: From<RdbError>>(
         self,
         value: &mut dyn Read,
@@ -219,7 +222,8 @@ impl RawEncoding {
         Ok(())
     }
 
-    /// Returns the dialect into which a value must be converted for a server, or `None` if it can be sent as it is.
+    /// Returns the dialect to convert the value to before sending it to `recipient`, or `None` if it can be sent
+    /// unchanged.
     pub fn conversion(self, recipient: Recipient, value: impl Read, supplement: &[u8]) -> Option<Dialect> {
         let Recipient::Stock(dialect) = recipient else { return None };
         let has_better_form = !supplement.is_empty() && dialect.reads(Dialect::Redis88);
@@ -228,7 +232,7 @@ impl RawEncoding {
         (has_better_form || would_crash || !dialect.reads(self.oldest_dialect())).then_some(dialect)
     }
 
-    /// Returns the payload of a value for a server of another dialect.
+    /// Re-encodes a value as a RESTORE payload for a server whose dialect is `to`.
     pub fn converted_payload(
         self,
         value: &[u8],
@@ -244,7 +248,7 @@ impl RawEncoding {
         Ok(dump_as(entry.value(), dialect.safe_for(to, &entry.value()), true))
     }
 
-    /// Appends the payload of a value.
+    /// Appends the RESTORE payload for an encoded value.
     pub fn append_payload(self, out: &mut Vec<u8>, value: &[u8], supplement: &[u8]) {
         let start = out.len();
         out.push(self.form.kind);
@@ -254,7 +258,7 @@ impl RawEncoding {
         out.extend_from_slice(&crc.to_le_bytes());
     }
 
-    /// Appends what is between the value and the checksum of a payload.
+    /// Appends the payload fields between the value and the checksum: the supplement, if any, and the RDB version.
     fn append_tail(self, out: &mut Vec<u8>, supplement: &[u8]) {
         if !supplement.is_empty() {
             out.extend_from_slice(SUPPLEMENT);
@@ -263,7 +267,7 @@ impl RawEncoding {
         out.extend_from_slice(&self.oldest_dialect().version().to_le_bytes());
     }
 
-    /// Returns the length of the payload of a value that has `value_len` bytes in its file.
+    /// Returns the length of the RESTORE payload for an encoded value of `value_len` bytes.
     pub fn payload_len(value_len: u64, supplement: &[u8]) -> u64 {
         let supplement_len = if supplement.is_empty() { 0 } else { SUPPLEMENT.len() + supplement.len() };
         1 + value_len + (supplement_len + FOOTER_BYTES) as u64

@@ -1,4 +1,6 @@
 //! Reads an RDB file as a sequence of events.
+//!
+//! A *dialect* is the RDB format of a particular Redis or Valkey release.
 
 use std::io::Read;
 
@@ -17,7 +19,7 @@ use super::types::hash::Templates;
 
 /// The first version whose files end with a checksum.
 const FIRST_WITH_CHECKSUM: u32 = 5;
-/// The number of slots in a cluster, which is also the greatest possible number of ranges.
+/// The number of slots in a cluster, and therefore the maximum number of ranges in a slot import record.
 const SLOTS: u64 = 16384;
 
 const BLESSED_KEY: Unsupported = Unsupported::Record(
@@ -33,13 +35,13 @@ pub fn has_magic(head: &[u8]) -> bool {
 
 #[derive(Clone, Copy, Debug)]
 pub struct ReadOptions {
-    /// The limits that decide the encodings of the loaded values.
+    /// The size limits that determine the in-memory encodings of the loaded values.
     pub limits: Limits,
-    /// `rdbchecksum`.
+    /// `rdbchecksum`: verify the checksum at the end of the file.
     pub verify_checksum: bool,
     /// Skip the values of unsupported types, as `redis-check-rdb` does, instead of returning an error.
     pub skip_unsupported: bool,
-    /// `rdb-version-check relaxed`: read a file of an unknown version, up to the first record that is unknown.
+    /// `rdb-version-check relaxed`: accept a file with a newer RDB version, and fail only on an unknown record.
     pub any_version: bool,
 }
 
@@ -61,13 +63,13 @@ pub enum Event {
         value: Vec<u8>,
     },
     SelectDb(u64),
-    /// The approximate number of keys in the selected database, and of those with an expire time.
+    /// A sizing hint for the selected database: roughly how many keys it has, and how many of them have an expire time.
     Resize {
         keys: u64,
         expires: u64,
     },
     Entry(LoadedEntry),
-    /// A collection without elements, which must not be loaded.
+    /// A key that holds an empty collection and must not be loaded.
     EmptyKey {
         key: Vec<u8>,
         kind: u8,
@@ -83,7 +85,7 @@ pub enum Event {
         name: Vec<u8>,
         ranges: Vec<(u64, u64)>,
     },
-    /// A key whose value has a type that Balas lacks. Only with `skip_unsupported`.
+    /// A key of a type that Balas does not support. Emitted only if `skip_unsupported` is set.
     UnsupportedKey {
         key: Vec<u8>,
         what: Unsupported,
@@ -102,7 +104,7 @@ pub struct LoadedEntry {
     pub usage: AccessInfo,
 }
 
-/// The access data of a key, which the file contains for some eviction policies.
+/// A key's LRU or LFU metadata. Present only if the file was saved under an LRU or LFU eviction policy.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct AccessInfo {
     /// The seconds since the last access.
@@ -112,7 +114,8 @@ pub struct AccessInfo {
 }
 
 impl AccessInfo {
-    /// Returns the key's access bits. If the file has no data for this policy, the key is treated as new.
+    /// Returns the LRU or LFU bits to store with the key. If the file has no data for this policy, the key is treated
+    /// as new.
     #[inline]
     pub fn access(self, policy: Policy, now_ms: i64) -> u32 {
         if policy.is_lfu() {
@@ -131,7 +134,7 @@ pub enum Checksum {
     Unchecked,
 }
 
-/// What the reader is doing. `redis-check-rdb` prints it after an error.
+/// The reader's current parsing step, which `redis-check-rdb` prints after an error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadPhase {
     Start,
@@ -170,7 +173,7 @@ pub struct Reader<'r> {
     templates: Templates,
     options: ReadOptions,
     version: u32,
-    /// The oldest dialect that has this version.
+    /// The oldest dialect that can read this RDB version.
     dialect: Dialect,
     /// The dialect of the server that wrote the file, from its `redis-ver` or `valkey-ver` AUX field.
     producer: Option<Dialect>,
@@ -182,7 +185,7 @@ pub struct Reader<'r> {
     kind: Option<u8>,
 }
 
-/// The attributes of a key, which are stored before it.
+/// A key's attributes, which precede the key in the file.
 #[derive(Default)]
 pub(super) struct Attributes {
     pub expire_at_ms: Option<i64>,
@@ -191,7 +194,7 @@ pub(super) struct Attributes {
     pub supplement: Option<Vec<u8>>,
 }
 
-/// The beginning of a key, or another record.
+/// Either the start of a key record, or a complete record of any other kind.
 pub(super) enum RecordStart {
     /// The key and its value follow in the input.
     Key {
@@ -224,7 +227,7 @@ impl<'r> Reader<'r> {
         self.version
     }
 
-    /// Returns the oldest dialect that reads the version of the file.
+    /// Returns the oldest dialect that can read the file's RDB version.
     pub fn dialect(&self) -> Dialect {
         self.dialect
     }
@@ -264,7 +267,7 @@ impl<'r> Reader<'r> {
         self.kind
     }
 
-    /// Returns the bytes after the end of the RDB file that were already read, and the underlying reader.
+    /// Returns any bytes buffered past the end of the RDB data, and the underlying reader.
     pub fn into_parts(self) -> (Vec<u8>, impl Read) {
         let (mut unread, source) = self.input.into_parts();
         let rest = source.into_rest(&mut unread);
@@ -446,8 +449,8 @@ impl<'r> Reader<'r> {
         }
         self.doing = ReadPhase::CheckSum;
         if self.is_compressed() {
-            // The frame has its own checksum, so the eight RDB checksum bytes are unused. Reading a ninth byte must hit
-            // the end of the frame.
+            // The compressed frame has its own checksum, so the eight RDB checksum bytes are unused. Try to read nine
+            // bytes, to verify that the frame ends after them.
             return match self.input.array::<9>() {
                 Err(RdbError::Eof { .. }) => Ok(Checksum::Unchecked),
                 Err(error) => Err(error),

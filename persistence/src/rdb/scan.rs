@@ -27,23 +27,25 @@ pub struct Scanner<'r> {
     reader: Reader<'r>,
     pass: ScanMode<'r>,
     value: Vec<u8>,
-    /// The result of [`ScanMode::Checking`] for the current value, if it is large and could be decoded in little memory.
+    /// The validation result for the current value. Set only in [`ScanMode::Checking`], for a large value that could be
+    /// decoded with bounded memory.
     checked: Option<CheckResult>,
 }
 
 type CheckResult = Result<Option<Footprint>, RdbError>;
 
-/// What a scanner does with large values.
+/// How a scanner handles large values.
 #[derive(Clone, Copy)]
 pub enum ScanMode<'r> {
     Skipping,
-    /// Decode them during the scan, for [`RawKey::check`].
+    /// Decode large values during the scan, so that [`RawKey::check`] can report the result.
     Checking,
-    /// Use these results from an earlier pass, in order. The input must omit the bytes of these values.
+    /// Take the metadata of large values from this list, which an earlier scan recorded in file order. The input must
+    /// omit the bytes of those values.
     Without(&'r [LargeValueInfo]),
 }
 
-/// The location and metadata of a large value, recorded for a later pass.
+/// The location and metadata of a large value, recorded for a later scan of the same file.
 pub struct LargeValueInfo {
     pub range: Range<u64>,
     form: RawEncoding,
@@ -63,18 +65,19 @@ pub struct RawKey<'s> {
     pub usage: AccessInfo,
     pub form: RawEncoding,
     pub body: ValueBody<'s>,
-    /// Where the value is in the file.
+    /// The value's byte range in the file.
     pub range: Range<u64>,
     /// The size of the value, with strings at their uncompressed length.
     pub bytes: u64,
-    /// Empty if the value has no [supplement](super::supplement).
+    /// Extra value state that only Balas reads (see [supplement](super::supplement)). Empty if there is none.
     pub supplement: Vec<u8>,
     checked: Option<&'s CheckResult>,
 }
 
 impl RawKey<'_> {
-    /// Validates the value as far as Balas can. Returns its memory footprint, or `None` for an empty collection, which
-    /// no server loads. `damaged` converts a decoding error.
+    /// Validates the value, unless its type is unsupported or it is too large to decode. Returns its memory footprint,
+    /// or `None` for an empty collection, which servers skip when loading. `damaged` maps a decoding error to the
+    /// caller's error type.
     pub fn check<E>(&self, damaged: impl FnOnce(&RdbError) -> E) -> Result<Option<Footprint>, E> {
         match (self.body, self.checked) {
             (ValueBody::Small(value), _) if self.form.is_supported() => {
@@ -155,7 +158,8 @@ impl<'r> Scanner<'r> {
             form.form.kind = self.copy_without_template(kind)?;
             (None, self.value.len() as u64)
         } else {
-            // In the oldest stream encoding, groups cannot be decoded without the entries.
+            // The oldest stream encoding cannot be split, because its consumer groups cannot be decoded without the
+            // entries.
             let has_parts = !self.reader.is_compressed() && kind != kind::STREAM_LISTPACKS;
             match ValueLayout::of(kind, dialect).and_then(ValueLayout::items).filter(|_| has_parts) {
                 Some((head, item)) => self.walk_items(form, head, item, &supplement)?,
@@ -196,8 +200,8 @@ impl<'r> Scanner<'r> {
         Ok((is_large.then_some(ValueBody::Whole), bytes))
     }
 
-    /// Like [`Scanner::walk_whole`], but item by item. For a large value, `self.value` buffers only the unchecked
-    /// items.
+    /// Like [`Scanner::walk_whole`], but reads the value item by item. For a large value, `self.value` buffers only the
+    /// items that have not been validated yet.
     fn walk_items(
         &mut self,
         form: RawEncoding,
@@ -259,7 +263,8 @@ impl<'r> Scanner<'r> {
         }
     }
 
-    /// Reads a hash with a template, and copies it as a plain one, which is valid outside its file. Returns its type byte.
+    /// Reads a hash whose field names come from a template, and re-encodes it into `self.value` as a plain hash that
+    /// does not depend on the file's templates. Returns the new type byte.
     fn copy_without_template(&mut self, kind: u8) -> Result<u8, RdbError> {
         let value = self.reader.decoder().value(kind)?;
         let entry = value.ok_or_else(|| self.reader.input.corrupt("Empty collection"))?.into_entry(&[], None);
@@ -269,7 +274,7 @@ impl<'r> Scanner<'r> {
     }
 }
 
-/// Returns the supplement in an AUX field, unless it is for another key.
+/// Extracts the supplement from an AUX field. Returns `None` if the field belongs to another key.
 fn supplement_of(key: &[u8], field: &[u8]) -> Option<Vec<u8>> {
     let mut input = Input::with_buffer(field, field.len());
     (input.string().ok()? == key).then(|| field[input.offset() as usize..].to_vec())

@@ -9,12 +9,13 @@ use super::input::Input;
 use super::walk::ValueWalker;
 
 impl<R: Read> Input<R> {
-    /// Skips the rest of a value whose type and module ID were read. Returns false if its end cannot be found.
+    /// Skips the rest of a value after its type byte and module ID. Returns false if the encoding gives no way to find
+    /// the end of the value.
     pub(super) fn skip_value(&mut self, kind: u8, dialect: Dialect) -> Result<bool, RdbError> {
         match kind {
             kind::MODULE_2 => self.skip_module_value().map(|()| true),
             kind::MODULE_PRE_GA => Ok(false),
-            // The codec has already consumed the whole value.
+            // Nothing is left to skip: the bitmap decoder has already consumed the whole value.
             kind::BITMAP => Ok(true),
             _ => ValueWalker::new(self, &mut Vec::new(), 0).value(kind, dialect).map(|()| true),
         }

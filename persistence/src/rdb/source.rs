@@ -19,12 +19,12 @@ pub(super) enum Source<R: Read> {
     Plain(R),
     Lz4(Box<Lz4Decoder<Compressed<R>>>),
     Zstd(Box<StreamingDecoder<Compressed<R>, FrameDecoder>>),
-    /// [`Source::decompress`] has failed.
+    /// The state after a failed call to [`Source::decompress`].
     Invalid,
 }
 
 impl<R: Read> Source<R> {
-    /// Switches to decompressing the file. `start` holds all bytes read from it so far.
+    /// Switches to decompressing the file. `start` must hold all bytes read from the file so far.
     pub(super) fn decompress(&mut self, start: Vec<u8>) -> io::Result<()> {
         let unknown = || io::Error::other("unknown kind of compressed file (VCS)");
         let Source::Plain(rest) = std::mem::replace(self, Source::Invalid) else { return Err(unknown()) };
@@ -40,7 +40,7 @@ impl<R: Read> Source<R> {
         Ok(())
     }
 
-    /// Returns the number of bytes that were read from the file, if it is compressed.
+    /// Returns the number of compressed bytes read so far, or `None` if the file is not compressed.
     #[inline]
     pub(super) fn compressed_offset(&self) -> Option<u64> {
         match self {
@@ -50,8 +50,8 @@ impl<R: Read> Source<R> {
         }
     }
 
-    /// Returns a reader for the data after the compressed frame. Appends any of that data that is already buffered to
-    /// `unread`.
+    /// Returns a reader for the data after the compressed frame. Any bytes already buffered past the frame are appended
+    /// to `unread`.
     pub(super) fn into_rest(self, unread: &mut Vec<u8>) -> Source<R> {
         let file = match self {
             Source::Lz4(frame) => frame.into_inner(),
@@ -65,7 +65,8 @@ impl<R: Read> Source<R> {
 }
 
 impl<R: Read> Read for Source<R> {
-    /// The read that reaches the end of a frame verifies its checksum.
+    /// Reads RDB data, decompressing it if needed. Verifies a compressed frame's checksum on reaching the end of the
+    /// frame.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Source::Plain(file) => file.read(buffer),

@@ -9,7 +9,7 @@ use super::format::{encoding, length};
 use super::input::Input;
 use keyspace::types::lzf;
 
-/// A length, or the encoding of a string without a length.
+/// A decoded length prefix: either a length, or the tag of a special string encoding (integer or LZF).
 pub(super) enum LenOrEncoding {
     Len(u64),
     Encoding(u8),

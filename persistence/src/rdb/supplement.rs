@@ -1,4 +1,4 @@
-//! A *supplement* holds value state that the dialect's encoding cannot represent. Redis and Valkey ignore it.
+//! A *supplement* holds value state that the target RDB version cannot represent. Redis and Valkey ignore supplements.
 //!
 //! ```text
 //! file, before the key: | AUX | "balas-stream" | key, supplement |

@@ -1,4 +1,4 @@
-//! Finds the end of a value and of its items without decoding them, and copies their bytes.
+//! Finds the boundaries of an encoded value and its items without decoding them, optionally copying the bytes.
 
 use std::io::Read;
 
@@ -83,10 +83,10 @@ impl ValueLayout {
 /// Steps through an encoded value without decoding it, measuring it and optionally copying its bytes.
 pub(super) struct ValueWalker<'w, R> {
     input: &'w mut Input<R>,
-    /// Gets the bytes that are read, as long as `bytes` is at most `copied_bytes_max`.
+    /// Receives a copy of the bytes read, until `bytes` exceeds `copied_bytes_max`.
     pub copy: &'w mut Vec<u8>,
     copied_bytes_max: u64,
-    /// The size of what was read, with strings at their uncompressed length.
+    /// The approximate number of bytes read so far, counting strings at their uncompressed length.
     pub bytes: u64,
     pub module_id: Option<u64>,
 }
@@ -216,7 +216,7 @@ impl<'w, R: Read> ValueWalker<'w, R> {
         self.module_data()
     }
 
-    /// Reads what follows the ID of a module.
+    /// Reads the items that follow a module ID, up to and including the EOF opcode.
     pub(super) fn module_data(&mut self) -> Result<(), RdbError> {
         loop {
             let field = match self.len()? {

@@ -20,19 +20,21 @@ pub struct ReplicationInfo {
     pub stream_db: i64,
 }
 
-/// The AUX field that identifies an AOF base written by a release that [marks](protocol::json_rules) JSON writes.
+/// The AUX field that identifies an AOF base as written by Balas, in a release that tags logged JSON writes with the
+/// [rules](protocol::json_rules) they ran under.
 pub(crate) const JSON_FIELD: &str = "balas-json";
 
 /// The state of the server when it saves a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SaveMetadata {
-    /// The server's own dialect. It is recorded as the producer even if this file is encoded in another dialect.
+    /// The Redis or Valkey release that the server identifies as. It is recorded as the file's producer, even if the
+    /// file uses another release's RDB format.
     pub dialect: Dialect,
     /// The current time in seconds since the Unix epoch.
     pub ctime_s: i64,
     pub used_memory_bytes: u64,
     pub replication: Option<ReplicationInfo>,
-    /// The file is the base of an AOF.
+    /// Whether the file is an AOF base file.
     pub is_aof_base: bool,
 }
 
@@ -41,13 +43,14 @@ pub struct Writer<W> {
     inner: W,
     buffer: Vec<u8>,
     encoder: Encoder,
-    /// `None` if the file gets no checksum.
+    /// The running checksum, or `None` if checksums are disabled.
     crc: Option<u64>,
     written_bytes: u64,
 }
 
 impl<W: Write> Writer<W> {
-    /// Writes the header. `checksum` is `rdbchecksum`. If it is false, the checksum in the file is 0.
+    /// Creates a writer and writes the header. If `checksum` (the `rdbchecksum` setting) is false, the file's checksum
+    /// is written as 0.
     pub fn new(inner: W, dialect: Dialect, checksum: bool) -> io::Result<Self> {
         let encoder = Encoder::new(EncodeOptions { dialect, ..EncodeOptions::default() });
         let buffer = Vec::with_capacity(BUFFER_BYTES);
@@ -90,14 +93,14 @@ impl<W: Write> Writer<W> {
         self.flush_if_full()
     }
 
-    /// Selects the database of the next entries.
+    /// Selects the database for the entries that follow.
     pub fn select_db(&mut self, db: u64) -> io::Result<()> {
         self.buffer.push(opcode::SELECTDB);
         put_len(&mut self.buffer, db);
         self.flush_if_full()
     }
 
-    /// Writes the approximate number of keys in the database, and of those with an expire time.
+    /// Writes a sizing hint for the database: roughly how many keys it has, and how many of them have an expire time.
     pub fn resize(&mut self, keys: u64, expires: u64) -> io::Result<()> {
         self.buffer.push(opcode::RESIZEDB);
         put_len(&mut self.buffer, keys);
@@ -107,7 +110,7 @@ impl<W: Write> Writer<W> {
 
     /// Writes entries of the selected database.
     ///
-    /// Requires: they were encoded by an [`Encoder`] with the dialect of this file.
+    /// Requires: the entries were encoded by an [`Encoder`] with the same `Dialect` as this writer.
     pub fn entries(&mut self, encoded: &[u8]) -> io::Result<()> {
         if self.buffer.len() + encoded.len() <= BUFFER_BYTES {
             self.buffer.extend_from_slice(encoded);

@@ -53,7 +53,8 @@ fn le(bytes: &[u8]) -> usize {
     bytes.iter().rev().fold(0, |value, &byte| value << 8 | usize::from(byte))
 }
 
-/// Returns the length of the previous entry, and the number of bytes of this field.
+/// Decodes an entry's `prevlen` field. Returns the length of the previous entry and the size of the field itself, in
+/// bytes.
 fn previous_len(entry: &[u8]) -> Option<(usize, usize)> {
     match *entry.first()? {
         BIG => Some((le(entry.get(1..5)?), 5)),
@@ -62,7 +63,7 @@ fn previous_len(entry: &[u8]) -> Option<(usize, usize)> {
     }
 }
 
-/// Returns the element, and the number of bytes of its encoding and data.
+/// Decodes an entry's encoding and data. Returns the element and the number of bytes consumed.
 fn element(data: &[u8]) -> Option<(Element<'_>, usize)> {
     let text = |head: usize, len: usize| {
         let end = head.checked_add(len)?;

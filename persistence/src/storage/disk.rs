@@ -1,4 +1,4 @@
-//! [`Storage`] in the file system.
+//! [`Storage`] backed by the file system.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
@@ -80,7 +80,7 @@ impl Storage for Disk {
         let mut names = Vec::new();
         for entry in entries {
             let entry = entry?;
-            // The server creates no files whose names are not UTF-8.
+            // Skip names that are not UTF-8: the server never creates such files.
             if entry.file_type()?.is_file()
                 && let Ok(name) = entry.file_name().into_string()
             {
@@ -126,7 +126,7 @@ pub fn parent_dir(path: &Path) -> &Path {
 /// Makes a directory's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     match File::open(path)?.sync_all() {
-        // Some file systems cannot sync directories.
+        // Ignore these errors: some file systems do not support syncing directories.
         Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
         result => result,
     }

@@ -1,10 +1,10 @@
-//! The file operations of the AOF, as a trait. [`Disk`] uses the file system, [`OverlayStorage`] only reads it, and
-//! `tests/support/memory.rs` simulates crashes.
+//! A trait for the file operations that the AOF needs. [`Disk`] uses the file system, [`OverlayStorage`] reads from the
+//! file system but keeps changes in memory, and `tests/support/memory.rs` simulates crashes.
 //!
 //! File names are relative to the data directory, with at most one subdirectory: `appendonlydir/x.aof`.
 //!
-//! **Invariant:** a crash can undo every change that is not synced. [`StorageFile::sync`] syncs the bytes of a file,
-//! and [`Storage::sync_dir`] syncs a directory's entries: files that were created, renamed or removed.
+//! **Invariant:** any change that has not been synced can be lost in a crash. [`StorageFile::sync`] makes a file's
+//! contents durable, and [`Storage::sync_dir`] does the same for file creations, renames and removals.
 
 mod disk;
 mod replace;
@@ -20,25 +20,26 @@ use std::io::{self, Read, Write};
 pub trait Storage: Send + Sync {
     type File: StorageFile;
 
-    /// Creates an empty file. If the file exists, removes its contents.
+    /// Creates an empty file, truncating it if it already exists.
     fn create(&self, name: &str) -> io::Result<Self::File>;
 
-    /// Opens a file to write at its end. Creates it if it does not exist.
+    /// Opens a file for appending, creating it if it does not exist.
     fn append(&self, name: &str) -> io::Result<Self::File>;
 
     fn read(&self, name: &str) -> io::Result<Box<dyn Read + Send>>;
 
-    /// Returns `None` if the file does not exist.
+    /// Returns the file's size in bytes, or `None` if it does not exist.
     fn size(&self, name: &str) -> io::Result<Option<u64>>;
 
-    /// Whether another process is appending to a file, beyond what [`Storage::read`] returns. May wait for a moment.
+    /// Returns whether another process is appending to the file, past the data that [`Storage::read`] returns. May
+    /// block briefly.
     fn is_being_written(&self, _name: &str) -> bool {
         false
     }
 
     fn truncate(&self, name: &str, size: u64) -> io::Result<()>;
 
-    /// Renames a file, and replaces a file that has the new name.
+    /// Renames a file, replacing `to` if it already exists.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     fn remove(&self, name: &str) -> io::Result<()>;
@@ -56,10 +57,10 @@ pub trait StorageFile: Write + Send + Sized {
     /// Syncs all written bytes. After an error, it is unknown which bytes are on disk.
     fn sync(&mut self) -> io::Result<()>;
 
-    /// Returns another handle to the same file, for a thread that syncs the file while this one writes.
+    /// Returns another handle to the same file, so that one thread can sync while another writes.
     fn duplicate(&self) -> Self;
 
-    /// Shortens the file. Further writes begin at its new end.
+    /// Truncates the file to `size` bytes. Subsequent writes start at the new end.
     fn truncate(&mut self, size: u64) -> io::Result<()>;
 }
 

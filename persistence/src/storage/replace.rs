@@ -1,4 +1,4 @@
-//! Replaces a file atomically: after a crash, it is either the old one or the complete new one.
+//! Replaces a file atomically: after a crash, the file has either its old contents or its complete new contents.
 //!
 //! ```text
 //!  create a temporary file ─▶ write it ─▶ sync it ─▶ rename it ─▶ sync the directory
@@ -38,8 +38,8 @@ impl TemporaryFile {
         self.replace_if(target, || Ok(()))
     }
 
-    /// Like [`TemporaryFile::replace`]. Calls `claim` between the sync and the rename, and keeps the guard that it
-    /// returns until the file is renamed. If `claim` fails, `target` stays as it is.
+    /// Like [`TemporaryFile::replace`], but calls `claim` after syncing the file, and holds the returned guard during
+    /// the rename. If `claim` fails, `target` is left unchanged.
     pub fn replace_if<G>(self, target: &Path, claim: impl FnOnce() -> io::Result<G>) -> io::Result<()> {
         self.file.sync_all()?;
         claim().and_then(|_claim| self.rename(target))?;
@@ -82,7 +82,7 @@ impl Drop for TemporaryFile {
 
 /// Atomically replaces the file `name` with the output of `write`, using the file `temporary` in the same directory.
 ///
-/// Only its owner can open the new file, until `write` changes its permissions.
+/// The new file is created with mode 0600, so only its owner can open it unless `write` changes the permissions.
 pub fn write_atomically(
     dir: &Path,
     name: impl AsRef<Path>,

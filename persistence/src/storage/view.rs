@@ -26,7 +26,7 @@ enum Contents {
     Written(OverlayFile),
 }
 
-/// A file that exists only in a [`OverlayStorage`].
+/// An in-memory file that exists only in an [`OverlayStorage`].
 #[derive(Clone, Default)]
 pub struct OverlayFile(Arc<Mutex<Vec<u8>>>);
 
@@ -152,7 +152,7 @@ impl Storage for OverlayStorage {
     }
 }
 
-/// Reads a shared file at its own offset, without using the shared file cursor.
+/// A reader that tracks its own offset, so that several readers can share one file handle.
 struct ReaderAt {
     file: Arc<File>,
     offset: u64,

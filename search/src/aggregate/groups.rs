@@ -18,11 +18,11 @@ pub(super) struct Grouping {
 
 pub(super) struct Groups<'a> {
     grouping: &'a Grouping,
-    /// Maps each group's encoded keys to its number. Groups are numbered in order of first appearance.
+    /// Maps each group's encoded GROUPBY keys to the group's index. Indexes are assigned in order of first appearance.
     numbers: HashMap<Box<[u8]>, usize, FixedState>,
     /// The reducer states of all groups: `reducers.len()` consecutive entries per group.
     states: Vec<ReducerState>,
-    /// The encoded keys of the current row.
+    /// A scratch buffer for the encoded GROUPBY keys of the current row.
     key: Writer,
     rng: Rng,
 }
@@ -47,7 +47,8 @@ impl<'a> Groups<'a> {
         number * self.grouping.reducers.len()
     }
 
-    /// Adds a row to its group. If keys are lists, the row joins one group for each combination of their items.
+    /// Adds a row to its group. If any GROUPBY columns hold lists, the row joins one group for each combination of list
+    /// items.
     pub(super) fn add(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
         let Grouping { keys, reducers } = self.grouping;
         let lists = keys.iter().map(|&column| row[column].items());

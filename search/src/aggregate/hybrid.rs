@@ -39,7 +39,7 @@ pub struct HybridSearch {
     fusion: Fusion,
     /// The number of top hits to take from each search.
     window: usize,
-    /// The YIELD_SCORE_AS names of the text, vector and combined scores. Empty if not specified.
+    /// The YIELD_SCORE_AS names of the text, vector and combined scores. A name is empty if it was not specified.
     names: [Vec<u8>; 3],
     /// Everything after the COMBINE clause, translated into FT.AGGREGATE arguments.
     pipeline: ArgVec,
@@ -78,7 +78,8 @@ impl HybridSearch {
                 Request::parse(definition, &Vec::from_iter(search.as_argv().iter()))?.timeout_ms();
         }
         (hybrid.cursor, hybrid.pipeline) = (syntax.cursor, pipeline.iter().copied().collect());
-        // Reject an invalid pipeline before running the searches.
+        // Parse the pipeline with an empty set of hits, so that an invalid pipeline is rejected before the searches
+        // run.
         Aggregation::parse(
             definition,
             &Vec::from_iter(hybrid.fuse(&Default::default(), &|| false)?.as_argv().iter()),
@@ -133,7 +134,7 @@ impl HybridSearch {
         }
         self.parse_name(VECTOR, cursor)?;
         if cursor.flag("FILTER") {
-            // The count is optional.
+            // FILTER takes either an argument count followed by that many arguments, or a single expression.
             let is_counted = Cursor(cursor.0).count("FILTER").is_ok();
             let mut list = Cursor(if is_counted {
                 cursor.list("FILTER")?
@@ -172,7 +173,8 @@ impl HybridSearch {
                 "POLICY" if list.flag("ADHOC") || list.flag("ADHOC_BF") => {
                     *attributes += "$HYBRID_POLICY:ADHOC_BF;"
                 }
-                // These hints have no effect: the graph is searched once, and each shard sends K neighbors.
+                // Accept but ignore these three hints: Balas searches the HNSW graph once rather than in batches, and
+                // each shard always returns K neighbors.
                 "POLICY" => list.only("POLICY", "BATCHES")?,
                 "BATCH_SIZE" => _ = list.count("BATCH_SIZE")?,
                 "SHARD_K_RATIO" => _ = list.number_in("SHARD_K_RATIO", 0.0..=1.0)?,
@@ -250,7 +252,7 @@ impl HybridSearch {
         Ok(args)
     }
 
-    /// Returns the keys and scores of one search, for its cursor.
+    /// Builds a table of the keys and scores found by one of the two searches, to be read through a cursor.
     pub fn table(&self, search: usize, page: &Hits, is_timed_out: &dyn Fn() -> bool) -> Result<Table, Error> {
         let deadline = &Deadline::new(is_timed_out);
         let mut rows = Rows::default();

@@ -31,7 +31,7 @@ pub(super) enum IndexSource {
     Distance(usize),
     /// The nth field of the schema.
     Field(usize),
-    /// The nth element of the key's entry in [`Inputs::fused`].
+    /// The nth FT.HYBRID value (a score or the rank) stored for the key in [`Inputs::fused`].
     Fused(usize),
 }
 
@@ -54,17 +54,17 @@ pub(super) struct KeyInput {
     pub need: FirstUse,
 }
 
-/// The sources of columns.
+/// Describes where each input column comes from: the index or the key.
 #[derive(Default)]
 pub(super) struct Inputs {
     pub from_index: Vec<(usize, IndexSource)>,
-    /// Sorted by the point at which the pipeline first needs them.
+    /// The columns to read from the key, sorted by their first use in the pipeline.
     pub from_key: Vec<KeyInput>,
-    /// The indexed fields that the whole pipeline reads. If the aggregation queries the shards in two rounds, this
-    /// covers both.
+    /// The indexed fields that the whole pipeline reads. If the aggregation queries the shards in two rounds, this set
+    /// includes the fields of both rounds.
     pub fields: FieldSet,
     pub has_score: bool,
-    /// The three scores and the rank that FT.HYBRID has given each key.
+    /// For FT.HYBRID, each key's text score, vector score, combined score and rank.
     pub fused: BTreeMap<Vec<u8>, [Option<f64>; 4]>,
 }
 
@@ -113,7 +113,7 @@ impl MatchedDoc {
 
 pub(super) struct RowLoader<'a> {
     pub inputs: &'a Inputs,
-    /// The steps of the first stage.
+    /// The APPLY and FILTER steps of the pipeline's first stage.
     pub steps: &'a [Step],
     pub definition: &'a Definition,
     pub index: &'a Index,
@@ -124,10 +124,10 @@ pub(super) struct RowLoader<'a> {
 }
 
 impl RowLoader<'_> {
-    /// Fills a row from a single version of the key, and runs the steps. Each input in `wanted` is read only when
-    /// needed.
+    /// Fills a row and runs the APPLY and FILTER steps on it. All columns come from the same version of the key, even
+    /// if the key is modified concurrently. The inputs in `wanted` are read lazily.
     ///
-    /// Returns false if a FILTER drops the row, or if the key is gone or does not match any more.
+    /// Returns false if a FILTER drops the row, or if the key has been deleted or no longer matches the query.
     #[inline]
     pub(super) fn fill(
         &self,
@@ -153,8 +153,9 @@ impl RowLoader<'_> {
         run_steps(&self.steps[done..], row, self.deadline)
     }
 
-    /// Reads the `next` inputs. If the key has changed, rebuilds the whole row and returns `Break` with the final
-    /// result for [`RowLoader::fill`].
+    /// Reads the inputs in `next` from the key, and returns `Continue` if the key is unchanged. If it has changed,
+    /// rebuilds the whole row and returns `Break` with the final result for [`RowLoader::fill`]. A deleted key yields
+    /// `Break(false)`.
     fn fill_from_key(
         &self,
         row: &mut [Value],
@@ -178,7 +179,8 @@ impl RowLoader<'_> {
         ))
     }
 
-    /// Like [`RowLoader::read_index`], but for a newer version of the key. Returns false if that version does not match.
+    /// Like [`RowLoader::read_index`], but for `later`, a newer version of the document. Returns false if that version
+    /// does not match the query.
     fn read_later(&self, row: &mut [Value], found: &MatchedDoc, later: Document) -> Result<bool, Error> {
         let key = found.key(self.index);
         let fields = &self.inputs.fields;
@@ -251,7 +253,7 @@ impl RowLoader<'_> {
         Ok(())
     }
 
-    /// Returns the words in the TEXT fields that the query looks for, in the order of the query.
+    /// Returns the words in the document's TEXT fields that match a query term, in query order.
     fn matched_terms(&self, source: Source<'_>) -> Result<Value, Error> {
         let mut terms = BTreeSet::new();
         for field in self.definition.fields.iter().filter(|field| field.is_indexed) {

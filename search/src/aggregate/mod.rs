@@ -44,15 +44,15 @@ use table::Column;
 pub struct Aggregation {
     request: Request,
     inputs: Inputs,
-    /// Never empty.
+    /// The stages of the pipeline. Never empty.
     stages: Vec<Stage>,
     columns: Vec<Column>,
-    /// Whether the total includes the matches after an unsorted LIMIT.
+    /// Whether to keep counting matches after an unsorted LIMIT is reached, so that the reported total is exact.
     is_counted: bool,
     pub cursor: Option<CursorOptions>,
     /// Set if this is one round of a two-round aggregation.
     round: Option<Round>,
-    /// How to split the aggregation into two rounds, if that saves work when no cursor is used.
+    /// The two-round plan to use when there is no cursor, or `None` if a second round would not pay off.
     pub rounds: Option<RoundPlan>,
     /// Arguments that fetch only the matching keys, so that a cursor can load each page with INKEYS. This is the
     /// fallback for shards that do not support rounds. `None` if the pipeline cannot be paged that way.
@@ -70,7 +70,7 @@ impl Aggregation {
         &self.request
     }
 
-    /// Whether the aggregation reads only the first `count` schema fields from the index.
+    /// Returns whether all indexed fields that the aggregation reads are among the first `count` fields of the schema.
     pub fn needs_only(&self, count: usize) -> bool {
         self.inputs.fields.last().is_none_or(|&last| last < count)
     }
@@ -80,7 +80,7 @@ impl Aggregation {
         if self.request.node.reads_integers { part.encode() } else { part.rounded().encode() }
     }
 
-    /// Merges the results of [`Aggregation::scan`], and runs the other stages.
+    /// Merges the shards' results from [`Aggregation::scan`], and runs the remaining stages.
     pub fn finish(
         &self,
         mut parts: Vec<Rows>,
@@ -89,7 +89,7 @@ impl Aggregation {
     ) -> Result<Table, Error> {
         let deadline = &Deadline::new(is_timed_out);
         let mut rows = if let (Some(selection), 1) = (self.stages[0].selection(), parts.len()) {
-            // A single shard's result is already sorted.
+            // A single shard's result is already sorted, so skip the merge and only apply the LIMIT offset.
             parts.remove(0).skip(selection.start, deadline)?
         } else {
             let mut run = RunningStage::new(&self.stages[0], seed, deadline);

@@ -1,4 +1,4 @@
-//! Finds the first step that needs each column of a document.
+//! Determines where the pipeline first uses each column, so that columns can be loaded as late as possible.
 
 use super::stage::{Stage, StageEnd, Step};
 use std::collections::BTreeSet;
@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FirstUse {
     pub stage: usize,
-    /// The step of the first stage before which a shard reads the column. This is step 0 or a step right after a
-    /// FILTER, because a second key lookup pays off only if some rows have been dropped.
+    /// The index of a step in the first stage. A shard loads the column just before running that step. It is either
+    /// step 0 or a step right after a FILTER, because deferring a load costs another key lookup, which pays off only if
+    /// rows may be dropped in between.
     pub step: usize,
 }
 
@@ -45,12 +46,13 @@ pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) 
 
 /// Returns the columns that determine which rows are kept, and their order.
 ///
-/// Requires: no stage groups its rows.
+/// Requires: the pipeline has no GROUPBY.
 pub(super) fn for_selection(stages: &[Stage]) -> BTreeSet<usize> {
     let keys = stages.iter().filter_map(Stage::selection).flat_map(|selection| &selection.keys);
     let mut columns = BTreeSet::from_iter(keys.map(|key| key.column));
-    // Also include an APPLY that follows its column's last use, so that the column ends up with the value for the
-    // reply.
+    // Add the inputs of every FILTER, and of every APPLY that writes a column in the set, until the set stops growing.
+    // This includes an APPLY that runs after the column was last used for selection, because the reply needs the
+    // column's final value.
     loop {
         let known = columns.len();
         for step in stages.iter().flat_map(|stage| &stage.steps).rev() {

@@ -1,4 +1,5 @@
-//! The REDUCE functions. Each keeps one state per group. Shards send their states as values, which are then merged.
+//! The REDUCE functions. Each reducer keeps one state per group. Shards encode their partial states as `Value`s, and
+//! the coordinating node merges them.
 
 use super::rows::{Row, work, write_value};
 use super::top::{Selection, TopRows};
@@ -34,7 +35,7 @@ pub(super) enum Reducer {
 pub(super) enum PickOutput {
     FirstValue,
     Sample,
-    /// COLLECT, with the names of the first columns.
+    /// COLLECT: each row becomes a map from these field names to the row's leading columns.
     Maps(Vec<Vec<u8>>),
 }
 
@@ -42,11 +43,12 @@ pub(super) enum PickOutput {
 #[derive(Clone, Copy, Default)]
 pub(super) struct RunningStats {
     count: f64,
-    /// The sum, minimum or maximum, or the mean for STDDEV.
+    /// The sum (SUM, AVG and COUNT), minimum (MIN), maximum (MAX) or mean (STDDEV).
     value: f64,
     /// The sum of squared deviations from the mean.
     squares: f64,
-    /// The [rounding error](Value::rest) of the minimum or maximum.
+    /// For MIN and MAX, the [rounding error](Value::rest) of `value`, so that integers too large for a double stay
+    /// exact.
     rest: Option<i16>,
 }
 
@@ -156,7 +158,8 @@ impl Reducer {
                     *summary = other;
                 }
             }
-            // Unlike a plain sum of squares, this stays exact for large numbers that are close together.
+            // Use the parallel form of Welford's algorithm. Unlike a plain sum of squares, it stays accurate for large
+            // numbers that are close together.
             Reducer::Deviation(_) => {
                 let distance = other.value - summary.value;
                 let share = other.count / count.max(1.0);
@@ -168,7 +171,7 @@ impl Reducer {
         summary.count = count;
     }
 
-    /// Returns a state as a value for [`Reducer::merge`].
+    /// Encodes a shard's partial state as a `Value` that [`Reducer::merge`] accepts.
     pub(super) fn part(&self, state: ReducerState) -> Value {
         let packed =
             |numbers: &[f64]| Value::Text(numbers.iter().flat_map(|number| number.to_le_bytes()).collect());

@@ -1,4 +1,5 @@
-//! Splits an aggregation into two rounds, so that shards load only the documents that survive the first stages.
+//! Splits an aggregation into two *rounds* of requests to the shards. The first round selects documents, and the second
+//! loads only the selected ones.
 //!
 //! ```text
 //!  _SELECT   matches ─▶ first stages, with only their columns ─▶ references
@@ -22,7 +23,7 @@ use crate::index::Index;
 use crate::wire::{Reader, Writer};
 use protocol::ArgVec;
 
-/// The numbers of stages that each round runs.
+/// How many leading stages of the pipeline each round runs.
 #[derive(Clone, Copy)]
 pub struct RoundPlan {
     selecting: usize,
@@ -30,7 +31,8 @@ pub struct RoundPlan {
 }
 
 impl RoundPlan {
-    /// Whether the rows of a cursor's second round need [`Aggregation::finish_page`].
+    /// Returns whether this plan is for a sorted cursor, whose second-round rows must be passed to
+    /// [`Aggregation::finish_page`].
     pub fn has_sorted_pages(self) -> bool {
         self.selecting > self.loading
     }
@@ -53,8 +55,8 @@ impl Aggregation {
         self.stages.iter().map_while(Stage::selection).collect()
     }
 
-    /// Plans two rounds for an aggregation without a cursor. Returns `None` unless that would load fewer than half of
-    /// the rows that the first stage keeps.
+    /// Plans two rounds for an aggregation without a cursor. Returns a plan only if the second round would load fewer
+    /// than half as many rows as the first stage keeps.
     pub(super) fn plan_rounds(&self) -> Option<RoundPlan> {
         let selections = self.selections();
         let stages = self.inputs.from_key.last()?.need.stage.min(selections.len());
@@ -65,8 +67,8 @@ impl Aggregation {
     }
 
     /// Plans two rounds for a cursor, which repeats the second round for each page. Returns `None` if the cursor must
-    /// store complete rows instead: when it groups rows, limits unsorted rows, or needs every loaded column to select
-    /// them.
+    /// store complete rows instead. That is the case if the pipeline has a GROUPBY, applies LIMIT to unsorted rows, or
+    /// needs every loaded column to filter and sort.
     pub fn plan_pages(&self) -> Option<RoundPlan> {
         let loading = self.stages.len();
         let selections = self.selections();
@@ -82,8 +84,8 @@ impl Aggregation {
         (is_sorted && has_late_input).then_some(RoundPlan { selecting: loading, loading: 0 })
     }
 
-    /// Reduces the aggregation to one round. Rows get an extra column, which holds the reference in the first round and
-    /// the reference's position in the second.
+    /// Restricts the aggregation to the work of the given `round`. Each row gets an extra column: in the first round it
+    /// holds the reference, and in the second, the reference's index in the `_LOAD` list.
     pub(super) fn narrow(&mut self, stages: usize, round: Round) {
         let width = self.stages[0].width;
         let stages = stages.min(self.selections().len());

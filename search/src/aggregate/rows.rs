@@ -18,7 +18,7 @@ pub(super) type Row = Vec<Value>;
 /// A FIFO queue of serialized rows.
 #[derive(Clone, Default)]
 pub struct Rows {
-    /// The number of rows that there would be without LIMIT and MAX.
+    /// The total row count before LIMIT and MAX are applied.
     pub(super) total: u64,
     pub(super) len: usize,
     buffer: Writer,
@@ -53,7 +53,8 @@ impl Rows {
         Ok(self)
     }
 
-    /// Frees unused memory if the saving justifies a copy. Returns the remaining size in bytes.
+    /// Frees spare capacity, and also the popped rows once they take up more than half of the buffer. Returns the
+    /// remaining size in bytes.
     pub(super) fn shrink(&mut self) -> usize {
         if self.start > self.buffer.0.len() / 2 {
             self.buffer.0.drain(..std::mem::take(&mut self.start));

@@ -1,4 +1,5 @@
-//! Runs the first stage on the documents of one shard. It loads the columns of later stages only for the rows that it keeps.
+//! Runs an aggregation's first stage (up to and including the first GROUPBY, SORTBY or LIMIT) on one shard's documents.
+//! Columns needed only by later stages are loaded just for the surviving rows.
 
 use super::Aggregation;
 use super::inputs::{KeyReader, MatchedDoc, RowLoader};
@@ -18,8 +19,8 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Extra rows that a sort keeps, to replace rows whose keys change before they are loaded. The number grows with the
-/// index, because more keys change during a longer sort.
+/// The minimum number of extra rows that a sort keeps, to replace rows whose documents change before they are loaded.
+/// Larger indexes get more spares, because more documents change during a longer sort.
 const SPARE_ROWS: usize = 16;
 const DOCUMENTS_PER_SPARE_ROW: usize = 1024;
 /// If the spare rows run out, the sort is repeated with its row limit multiplied by this factor.
@@ -156,7 +157,8 @@ impl<'a> Scan<'a> {
                 if !self.add(&mut run, &mut row, &found)? {
                     run.total -= 1;
                 } else if best.compare(&row, &candidate).is_le() {
-                    // Count the row only if no write has lowered its rank. Otherwise, later candidates may beat it.
+                    // Count the row toward the limit only if no concurrent write has moved it down in the sort order. A
+                    // row that has moved down may be outranked by later candidates.
                     lacking -= 1;
                 }
             }

@@ -1,8 +1,9 @@
-//! The pages of a sorted cursor.
+//! Builds the pages of a sorted FT.AGGREGATE cursor.
 //!
-//! A sorted cursor queries the shards in two rounds. The first round sorts and filters, and the cursor *keeps* the
-//! columns used for that. The second round is repeated for each page, and only loads the documents. The client's node
-//! then restores the kept values and runs the *late* steps, which compute the other columns.
+//! A sorted cursor queries the shards in two rounds. The first round sorts and filters, and the cursor stores the
+//! columns involved (the *kept* columns). The second round runs once per page and only loads the documents. The
+//! coordinating node then copies the kept values into the loaded rows and runs the *late* steps: the APPLY steps that
+//! compute all other columns.
 
 use super::rows::Rows;
 use super::stage::Step;
@@ -23,8 +24,8 @@ impl Aggregation {
 
     /// Builds a page from its first-round rows (`selected`) and the documents loaded for them (`loaded`).
     ///
-    /// A failing APPLY is an error only while the cursor is being opened (`is_opening`). Later, its property is omitted
-    /// instead, because a write may have caused the failure.
+    /// A failing APPLY is an error only while the cursor is being opened (`is_opening`). On later pages, the property
+    /// that it computes is omitted instead, because the failure may be due to a write made after the cursor was opened.
     pub fn finish_page(
         &self,
         [mut selected, mut loaded]: [Table; 2],
@@ -37,8 +38,8 @@ impl Aggregation {
         let applies = Vec::from_iter(self.stages.iter().flat_map(|stage| &stage.steps).filter_map(|step| {
             if let Step::Apply(expression, column) = step { Some((expression, *column)) } else { None }
         }));
-        // The cursor keeps only a column's final value. Restore it at the column's last APPLY, so that earlier steps
-        // see the earlier value.
+        // The cursor stores only the final value of each kept column. Restore that value in place of the last APPLY
+        // that writes the column, so that the preceding steps still see the intermediate values.
         let last_applies =
             BTreeMap::from_iter(applies.iter().enumerate().map(|(at, &(_, column))| (column, at)));
         let kept = needs::for_selection(&self.stages);

@@ -81,7 +81,7 @@ impl<'a> RunningStage<'a> {
         self.collect(Cow::Borrowed(row))
     }
 
-    /// Adds a row that has passed the steps.
+    /// Adds a row that has already been through the APPLY and FILTER steps.
     #[inline]
     pub(super) fn collect(&mut self, row: Cow<'_, [Value]>) -> Result<(), Error> {
         match &mut self.collected {
@@ -96,12 +96,13 @@ impl<'a> RunningStage<'a> {
         }
     }
 
-    /// Whether further rows change only the total.
+    /// Returns whether an unsorted LIMIT has been reached, so that further rows affect only the total count.
     pub(super) fn is_full(&self) -> bool {
         matches!(&self.collected, StageOutput::Unsorted(selection, rows) if rows.len == selection.end)
     }
 
-    /// Returns a shard's partial result: its group states, or its rows up to the end of the selection.
+    /// Returns a shard's partial result: either its group states, or its first `selection.end` rows. The LIMIT offset
+    /// is applied after merging.
     pub(super) fn into_part(self) -> Result<Rows, Error> {
         let mut part = Rows::default();
         match self.collected {
@@ -115,7 +116,7 @@ impl<'a> RunningStage<'a> {
         Ok(part)
     }
 
-    /// Adds the result of [`RunningStage::into_part`].
+    /// Merges in a shard's partial result from [`RunningStage::into_part`].
     pub(super) fn merge(&mut self, mut part: Rows) -> Result<(), Error> {
         self.total = self.total.saturating_add(part.total);
         match &mut self.collected {

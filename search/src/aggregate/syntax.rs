@@ -1,5 +1,5 @@
-//! Splits the FT.AGGREGATE arguments into clauses. They are interpreted later, because options such as PARAMS may come
-//! last.
+//! Splits the FT.AGGREGATE arguments into clauses. The clauses are interpreted in a separate step, because they can
+//! depend on options that follow them, such as PARAMS.
 
 use crate::arguments::{Args, Cursor, keyword};
 use crate::error::Error;
@@ -30,9 +30,9 @@ pub struct CursorOptions {
 
 /// One round of an aggregation that queries the shards twice.
 pub(super) enum Round {
-    /// Adds a column with a reference to the document of each row.
+    /// The first round: selects rows, and adds a column that holds a reference to each row's document.
     Select,
-    /// Loads the rows for these references, in order.
+    /// The second round: loads the rows for these document references, in order.
     Load(Vec<Vec<u8>>),
 }
 
@@ -44,10 +44,10 @@ pub(super) struct AggregateArgs<'a> {
     pub adds_scores: bool,
     pub is_counted: bool,
     pub cursor: Option<CursorOptions>,
-    /// The internal option `_FUSED`, with which FT.HYBRID runs its pipeline: the names of the three scores, and then
-    /// each key with its scores, the best first.
+    /// The arguments of the internal option `_FUSED`, through which FT.HYBRID passes its ranking to the pipeline. They
+    /// are the names of the text, vector and combined scores, followed by each key and its three scores, in rank order.
     pub fused: Option<Args<'a>>,
-    /// The internal options `_SELECT stages` and `_LOAD stages count reference…`.
+    /// The stage count and the round, from the internal option `_SELECT stages` or `_LOAD stages count reference…`.
     pub round: Option<(usize, Round)>,
 }
 
@@ -158,7 +158,7 @@ pub(super) fn alias<'a>(cursor: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, Err
     cursor.flag("AS").then(|| cursor.value("AS")).transpose()
 }
 
-/// Returns the name of a property without `@`.
+/// Strips the leading `@`, if any, from a property name.
 pub(super) fn bare(name: &[u8]) -> &[u8] {
     name.strip_prefix(b"@").unwrap_or(name)
 }

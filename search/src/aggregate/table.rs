@@ -1,4 +1,4 @@
-//! The result of an aggregation, and its replies.
+//! The result table of an aggregation, and its encoding as an FT.AGGREGATE or FT.HYBRID reply.
 
 use super::rows::Rows;
 use crate::deadline::Deadline;
@@ -44,7 +44,7 @@ impl Table {
         self.rows.shrink() + size_of_val(&self.columns[..]) + name_bytes
     }
 
-    /// Returns an empty page, and moves the total row count to it.
+    /// Returns an empty cursor page that takes over this table's total row count. The table's own total is reset to 0.
     pub fn start_page(&mut self) -> Table {
         let mut page = Table::default();
         page.rows.total = std::mem::take(&mut self.rows.total);

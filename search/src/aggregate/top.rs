@@ -28,7 +28,7 @@ impl Selection {
 
     pub(super) fn compare(&self, a: &[Value], b: &[Value]) -> Ordering {
         let mut orders = self.keys.iter().map(|key| match (&a[key.column], &b[key.column]) {
-            // In both directions, missing values come last.
+            // Missing values sort last in both ascending and descending order.
             (a @ Value::Missing, b) | (a, b @ Value::Missing) => b.cmp(a),
             (a, b) if key.is_descending => b.cmp(a),
             (a, b) => a.cmp(b),
@@ -56,8 +56,8 @@ impl TopRows {
             return;
         }
         self.rows.push(row.into_owned());
-        // Sort whenever the buffer doubles. This removes duplicates early, and keeps any one sort from delaying a
-        // timeout for long.
+        // Sort whenever the buffer doubles. This removes duplicates early, and spreads the work over several sorts, so
+        // that no single sort delays the timeout check for long.
         if self.rows.len() > 2 * self.sorted {
             self.sort(selection);
         }

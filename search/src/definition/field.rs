@@ -8,7 +8,7 @@ use crate::limits;
 use crate::vector::{HnswParams, VectorSpace};
 use std::sync::Arc;
 
-/// A set of TEXT fields, with a bit for each.
+/// A bit set of TEXT fields.
 pub(crate) type TextFields = u128;
 
 /// The location of a value within a key: a hash field or a JSON path.
@@ -41,7 +41,7 @@ impl Location {
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum FieldKind {
-    /// `number` counts the TEXT fields before this one.
+    /// A TEXT field. `number` is its zero-based index among the schema's TEXT fields.
     Text {
         number: u8,
         weight: f64,
@@ -74,13 +74,13 @@ impl FieldKind {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Field {
     pub location: Location,
-    /// The name in queries.
+    /// The name by which queries refer to the field: its AS alias, or else its identifier.
     pub name: Vec<u8>,
     pub kind: FieldKind,
     pub is_sortable: bool,
-    /// UNF: SORTBY compares the values as they are, not in lower case.
+    /// UNF: SORTBY compares the original values instead of lowercased ones.
     pub is_unnormalized: bool,
-    /// False with NOINDEX.
+    /// Whether the field is searchable. NOINDEX sets this to false.
     pub is_indexed: bool,
     pub indexes_missing: bool,
     pub indexes_empty: bool,
@@ -91,7 +91,8 @@ pub(crate) struct Field {
 }
 
 impl Field {
-    /// Parses what follows the identifier. `texts` is the number of TEXT fields before this one.
+    /// Parses the alias, type and options that follow a field's identifier. `texts` is the number of TEXT fields
+    /// already in the schema.
     pub(crate) fn parse(
         identifier: &[u8],
         cursor: &mut Cursor<'_>,
@@ -140,7 +141,7 @@ impl Field {
         if let FieldKind::Text { number, .. } = self.kind { 1 << number } else { 0 }
     }
 
-    /// Returns false if the next argument is not an option of this field.
+    /// Parses one field option. Returns false, consuming nothing, if the next argument is not an option of this field.
     fn parse_option(&mut self, cursor: &mut Cursor<'_>) -> Result<bool, Error> {
         let mut rest = Cursor(cursor.0);
         let Some(option) = rest.next() else { return Ok(false) };

@@ -22,12 +22,13 @@ pub enum KeyType {
 
 #[derive(Clone, Debug)]
 pub struct Definition {
-    /// The arguments of FT.CREATE, followed by the fields of each FT.ALTER. Everything else is derived from them.
+    /// The FT.CREATE arguments, followed by the field arguments of each FT.ALTER. Parsing them reproduces the index's
+    /// options and schema.
     arguments: Vec<Vec<u8>>,
     key_type: KeyType,
     prefixes: Vec<Vec<u8>>,
     skips_initial_scan: bool,
-    /// Options that FT.INFO lists. They do not change what is stored.
+    /// Flags such as NOOFFSETS, as listed by FT.INFO. They do not change what the index stores.
     pub(crate) options: Vec<&'static str>,
     pub(crate) indexes_all: bool,
     pub(crate) rules: DocumentRules,
@@ -150,8 +151,8 @@ impl Definition {
         if !Definition::parse(&arguments).is_ok_and(|parsed| parsed.fields == altered.fields) {
             return Err(Error::AmbiguousField(cursor.0[0].into()));
         }
-        // A new field can change which keys FILTER accepts. A TEMPORARY index must not delete keys that it previously
-        // rejected.
+        // A new field can make FILTER accept keys that it used to reject. A TEMPORARY index must not delete those keys
+        // when it expires, so add SKIPINITIALSCAN (see `deletes_only_written_keys`).
         let may_widen = self.rules.filter.is_some() && self.rules.inputs != altered.rules.inputs;
         if may_widen && self.idle_max_ms.is_some() && !self.skips_initial_scan {
             altered.arguments.insert(1, b"SKIPINITIALSCAN".into());
@@ -178,7 +179,7 @@ impl Definition {
             && self.arguments.starts_with(&earlier.arguments)
     }
 
-    /// Returns arguments from which [`Definition::parse`] makes an equal definition.
+    /// Returns the arguments that recreate this definition when passed to [`Definition::parse`].
     pub fn arguments(&self) -> Vec<Vec<u8>> {
         self.arguments.clone()
     }
@@ -204,8 +205,9 @@ impl Definition {
         self.skips_initial_scan
     }
 
-    /// Whether expiry of this TEMPORARY index deletes only keys written since its creation. Being indexed is not
-    /// enough, because a later scan also indexes the keys that SKIPINITIALSCAN skipped.
+    /// Returns whether this is a TEMPORARY index that, when it expires, must delete only the keys written since it was
+    /// created. Deleting every indexed key would be wrong, because a later scan also indexes the preexisting keys that
+    /// SKIPINITIALSCAN skipped.
     pub fn deletes_only_written_keys(&self) -> bool {
         self.idle_max_ms.is_some() && self.skips_initial_scan
     }
@@ -227,7 +229,7 @@ impl Definition {
         (!names.is_empty()).then(|| self.text_fields(|field| names.contains(&&field.name[..])))
     }
 
-    /// Looks up a field by its name in queries. Also returns its position in the schema.
+    /// Looks up a field by the name that queries use. Returns its position in the schema and the field.
     pub(crate) fn field(&self, name: &[u8]) -> Option<(usize, &Field)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
     }

@@ -6,7 +6,7 @@ use crate::expression::{Expression, Name, Operand, Value};
 use crate::limits;
 use crate::words::Language;
 
-/// A value that the rules read.
+/// A document value that one of these options reads.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct RuleInput {
     /// The name of a schema field, or else a hash field or JSON path.
@@ -46,7 +46,7 @@ impl DocumentRules {
         Ok(self.inputs.len() - 1)
     }
 
-    /// Parses the filter, and looks the inputs up in the schema.
+    /// Parses the FILTER expression, and resolves each input name against the schema.
     pub(super) fn resolve(&mut self, fields: &[Field], key_type: KeyType) -> Result<(), Error> {
         if let Some(text) = self.filter.clone() {
             self.condition = Some(Expression::parse(&text, &mut |name| match name {
@@ -66,7 +66,8 @@ impl DocumentRules {
 }
 
 impl Definition {
-    /// Applies the rules to the values of their inputs. Returns `None` if the filter is false, or fails.
+    /// Computes a document's language, score and payload from `row`, which holds one value per rule input. Returns
+    /// `None` if the FILTER expression is false or fails to evaluate.
     pub(crate) fn properties(&self, key: &[u8], mut row: Vec<Value>) -> Option<DocumentProperties> {
         let rules = &self.rules;
         let text = |place: Option<usize>| match row.get(place?)? {

@@ -14,15 +14,15 @@ fn items(format: &[u8]) -> Option<StrftimeItems<'_>> {
     str::from_utf8(format).ok().filter(|format| format.len() <= FORMAT_MAX_BYTES).map(StrftimeItems::new)
 }
 
-/// Like strftime in C.
+/// Formats a Unix time in UTC, like C's `strftime`.
 pub(super) fn format(seconds: f64, format: &[u8]) -> Option<Vec<u8>> {
     let mut text = String::new();
     date(seconds)?.format_with_items(items(format)?).write_to(&mut text).ok()?;
     (!text.is_empty()).then(|| text.into_bytes())
 }
 
-/// Like C's strptime followed by timegm. Missing date parts default to day 0 of January 1900, and time zones are
-/// ignored.
+/// Parses a date into a Unix time, like C's `strptime` followed by `timegm`. Missing parts default to those of a zeroed
+/// `struct tm` (year 1900, January, day 0), and time zones are ignored.
 pub(super) fn parse(text: &[u8], format: &[u8]) -> Option<f64> {
     let mut parts = Parsed::new();
     parse_and_remainder(&mut parts, str::from_utf8(text).ok()?, items(format)?).ok()?;

@@ -1,4 +1,5 @@
-//! The built-in functions, except `exists` and `case`, which evaluate their arguments lazily.
+//! The built-in expression functions. `exists` and `case` are implemented in the evaluator instead, because they
+//! evaluate their arguments lazily.
 
 use super::{TOO_LARGE, Value, dates};
 use crate::error::Error;
@@ -49,7 +50,7 @@ static FUNCTIONS: &[Function] = &[
     row("substr", 3..=3, substr),
     row("format", 1..=usize::MAX, format),
     row("split", 1..=3, split),
-    // The parser adds the list of all terms as the first argument.
+    // The arity includes a hidden first argument, inserted by the parser: the list of matched terms.
     row("matched_terms", 1..=2, matched_terms),
     row("timefmt", 1..=2, timefmt),
     row("parsetime", 2..=2, parsetime),
@@ -70,7 +71,9 @@ impl Function {
         FUNCTIONS.iter().find(|function| name.eq_ignore_ascii_case(function.name.as_bytes()))
     }
 
-    /// Requires: the number of values is within `arity`.
+    /// Calls the function with evaluated arguments.
+    ///
+    /// Requires: `values.len()` is within `arity`.
     pub(super) fn call(&self, values: &[Cow<'_, Value>]) -> FunctionResult {
         debug_assert!(self.arity.contains(&values.len()));
         (self.body)(&Call { name: self.name, values })
@@ -181,8 +184,8 @@ fn midnight(date: DateTime<Utc>) -> i64 {
     date.timestamp() / DAY_SECONDS * DAY_SECONDS
 }
 
-/// Returns the distance between two points in meters, rounded to centimeters. Each point is two numbers, or one string
-/// that contains both.
+/// Returns the distance between two points in meters, rounded to centimeters. Each point is a longitude and a latitude,
+/// given either as two numbers or as one string.
 fn meters(call: &Call<'_>) -> Option<f64> {
     let mut degrees = Vec::new();
     for value in call.values {

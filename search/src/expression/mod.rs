@@ -51,9 +51,10 @@ enum Node {
     Constant(Value),
     Column(usize, Excerpt),
     Not(Box<Node>),
-    /// Multiplies by 1 or -1.
+    /// Unary plus or minus, represented as a factor of 1 or -1.
     Sign(i16, Box<Node>),
-    /// Operators applied from left to right. The flat list keeps a long sum from becoming a deep tree.
+    /// A chain of binary operations, applied from left to right. The flat list keeps a long sum from becoming a deep
+    /// tree.
     Chain(Box<Node>, Vec<(Operator, Node)>),
     Exists(Box<Node>),
     Case(Box<[Node; 3]>),
@@ -85,7 +86,9 @@ impl Expression {
         columns
     }
 
-    /// Requires: the row has each column that a name was resolved to.
+    /// Evaluates the expression on `row`, without a timeout.
+    ///
+    /// Requires: `row` contains every column that the expression refers to.
     pub fn evaluate(&self, row: &[Value]) -> Result<Value, Error> {
         self.evaluate_until(row, &Deadline::new(&|| false))
     }
@@ -99,7 +102,7 @@ impl Expression {
 
 struct Evaluation<'a> {
     row: &'a [Value],
-    /// The size of all values so far, which is a measure of both time and memory.
+    /// The total size in bytes of the values evaluated so far, used as an estimate of both time and memory.
     bytes: usize,
 }
 
@@ -159,7 +162,8 @@ fn number(value: &Value) -> Result<f64, Error> {
     value.number().ok_or_else(|| Error::NotANumber((&*value.shown()).into()))
 }
 
-/// Compares two values. A string compared with a number must parse as a number. Returns `None` for NaN.
+/// Compares two values. When a string is compared with a number, the string is parsed as a number, and a parse failure
+/// is an error. Returns `None` if a numeric comparison involves NaN.
 fn compare(left: &Value, right: &Value) -> Result<Option<Ordering>, Error> {
     let is_converted = |a: &Value, b: &Value| a.is_number() && (b.is_number() || b.text().is_some());
     if !is_converted(left, right) && !is_converted(right, left) {

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::limits;
 use std::cmp::Ordering;
 
-/// The precedence of comparisons. The operand of `!` extends over all operators with at least this precedence.
+/// The precedence of comparisons. `!` binds less tightly, so `!a == b` parses as `!(a == b)`.
 const COMPARISON: u8 = 3;
 /// The precedence of `^`, the only right-associative operator.
 const POWER: u8 = 6;
@@ -51,7 +51,7 @@ impl<'a> Parser<'a, '_> {
         Error::Expression(at, (&self.text[at..]).into(), reason)
     }
 
-    /// Skips white space, and returns what follows.
+    /// Skips whitespace and returns the remaining input.
     fn rest(&mut self) -> &'a [u8] {
         self.take_while(|byte| byte.is_ascii_whitespace());
         &self.text[self.at..]
@@ -73,7 +73,8 @@ impl<'a> Parser<'a, '_> {
         &self.text[start..self.at]
     }
 
-    /// Like [`Parser::take_while`], but also takes punctuation and white space after a backslash.
+    /// Like [`Parser::take_while`], but also accepts backslash-escaped punctuation and whitespace, and removes the
+    /// backslashes.
     fn unescape_while(&mut self, belongs: impl Fn(u8) -> bool) -> Vec<u8> {
         let mut text = Vec::new();
         loop {

@@ -9,7 +9,7 @@ const EXACT_END: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 
 #[derive(Clone, Default, Debug)]
 pub enum Value {
-    /// The document has no such field. A reply leaves it out.
+    /// The document has no such field. Missing values are omitted from replies.
     #[default]
     Missing,
     Null,
@@ -22,7 +22,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// Requires: the integer has at most 64 bits, besides its sign.
+    /// Converts an integer without losing precision. Requires: its magnitude fits in 64 bits.
     fn from_integer(integer: i128) -> Value {
         let nearest = integer as f64;
         match i16::try_from(integer - nearest as i128).expect("a double lacks at most 11 bits") {
@@ -31,7 +31,7 @@ impl Value {
         }
     }
 
-    /// Parses a number. An integer of 64 bits stays exact.
+    /// Parses a number, preserving the exact value of 64-bit integers.
     pub fn parse_number(text: &[u8]) -> Option<Value> {
         let number = parse_double(text)?;
         let is_large = (EXACT_END..=u64::MAX as f64).contains(&number.abs());
@@ -99,7 +99,7 @@ impl Value {
         if let Value::Text(text) = self { Some(text) } else { None }
     }
 
-    /// Returns the items of a list, or else the value itself.
+    /// Returns the items of a list, or a one-element slice for any other value.
     pub fn items(&self) -> &[Value] {
         if let Value::List(items) = self { items } else { std::slice::from_ref(self) }
     }

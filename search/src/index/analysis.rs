@@ -26,7 +26,7 @@ pub(super) enum Value {
     Missing,
     /// JSON's null, or an empty array.
     Null,
-    /// The same strings are already indexed.
+    /// The field needs no reindexing: the same strings are already indexed, or the analysis skipped the field.
     Unchanged,
     Strings {
         summary: TextSummary,
@@ -55,7 +55,7 @@ pub struct Analysis {
 }
 
 impl Index {
-    /// Does the slow part of [`Index::put`].
+    /// Prepares a document for indexing. This is the slow, read-only part of [`Index::put`].
     pub fn analyze(&self, key: &[u8], document: Document) -> Analysis {
         self.analyze_only(key, document, None)
     }
@@ -225,7 +225,7 @@ fn tags(
     tags
 }
 
-/// Parses `longitude,latitude` or `longitude latitude`.
+/// Parses `longitude,latitude` or `longitude latitude` into a geohash score, as used by GEOADD.
 fn geo_score(text: &[u8]) -> Option<f64> {
     let text = text.trim_ascii();
     let at = memchr::memchr(b',', text).or_else(|| memchr::memchr(b' ', text))?;

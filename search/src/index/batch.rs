@@ -11,7 +11,7 @@ use std::cell::OnceCell;
 /// The default and maximum number of documents in a batch.
 const BATCH_LEN: usize = 4096;
 const MAX_BATCH_LEN: usize = 60_000;
-/// A batch uses a lookup table if its ID range is at most this many times its length.
+/// A batch uses a lookup table only if its ID range spans at most this many IDs per document.
 const TABLE_FACTOR: usize = 2048;
 /// If a posting list has more than this many entries per batch document, seek in it instead of scanning it.
 const SKIP_FACTOR: usize = 32;
@@ -21,7 +21,7 @@ const FILTER_STEP: usize = 256;
 pub(super) struct Batch<'a> {
     /// Sorted and not empty. Callbacks identify a document by its index in this slice.
     pub docs: &'a [DocId],
-    /// The number of matches that the whole index would have at this batch's density.
+    /// The estimated number of matches in the whole index, extrapolated from this batch.
     density: usize,
     /// Maps IDs to indexes in `docs`. Each entry covers 32 IDs, starting at the first document, and holds a membership
     /// bitmask and the index just past its last member.
@@ -34,7 +34,7 @@ fn span(docs: &[DocId]) -> usize {
 }
 
 impl<'a> Batch<'a> {
-    /// `end` is an exclusive upper bound on the index's document IDs.
+    /// Creates a batch. `end` is an exclusive upper bound on the index's document IDs.
     fn new(docs: &'a [DocId], end: usize, deadline: &'a Deadline<'a>) -> Batch<'a> {
         debug_assert!(u16::try_from(docs.len()).is_ok(), "a place has 16 bits");
         debug_assert!(docs.is_sorted_by(|a, b| a < b));
@@ -112,8 +112,8 @@ impl SearchContext<'_> {
         Ok(kept.finish())
     }
 
-    /// Visits `docs` in batches. `lists` is the number of posting lists. Every batch seeks in each list, so batches
-    /// grow with that number.
+    /// Visits `docs` in batches. `lists` is the number of posting lists to read. Each batch costs one seek per list, so
+    /// the batch size grows with `lists` to amortize the seeks.
     pub(super) fn for_each_batch<E>(
         &self,
         docs: &DocSet,

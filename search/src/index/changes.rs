@@ -76,7 +76,8 @@ impl Index {
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<bool, Error> {
         let fields = request.fields(&self.definition);
-        // The SORTBY text may have been read from a version of the key between the indexed one and `later`.
+        // The text of a SORTBY field that is not SORTABLE is read from the keyspace, possibly from a version between
+        // the indexed one and `later`. It must therefore be refreshed even if `later` agrees with the index.
         let is_stored = |field: usize| !self.definition.fields[field].is_sortable;
         let has_stored_text = matches!((&hit.sort_value, request.sort_key), (SortValue::Text(_), Some(SortKey::Field(field))) if is_stored(field));
         if !has_stored_text && self.is_current(hit.key(), later, &fields) {

@@ -16,7 +16,7 @@ use keyspace::types::allocated;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// Any number of values for each document. Most have one.
+/// Maps each document to a list of values. Optimized for the common case of a single value.
 #[derive(Clone, Default)]
 pub(super) struct DocValues<T> {
     single: Slab<T>,
@@ -55,7 +55,7 @@ impl<T: Copy + Default> DocValues<T> {
 pub(super) struct Column {
     pub terms: InvertedIndex,
     pub summaries: TextSummaries,
-    /// Totals over all entries in `summaries`.
+    /// The total word count of all entries in `summaries`.
     pub words: u64,
     distinct_terms: usize,
     sort_texts: Slab<SmallBytes>,
@@ -68,7 +68,7 @@ pub(super) struct Column {
     order: SortedList<KeyedId>,
     pub vectors: Option<Box<Vectors>>,
     pub vector_ids: DocValues<VectorId>,
-    /// The documents without the field, if it has INDEXMISSING.
+    /// The documents that lack this field. `None` unless the field is declared with INDEXMISSING.
     pub missing: Option<CowArc<DocSet>>,
 }
 
@@ -119,7 +119,7 @@ impl Column {
         self.distinct_terms + self.order.len() - self.sort_texts.len()
     }
 
-    /// Whether [`Column::put`] would change nothing.
+    /// Whether the document is known to have this value already, so that [`Column::put`] can be skipped.
     pub(super) fn has(&self, doc: DocId, value: &Value) -> bool {
         match value {
             Value::Unchanged => true,

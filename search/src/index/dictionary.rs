@@ -26,7 +26,8 @@ impl<'a> Field<'a> {
 }
 
 impl<'a> LookupFields<'a> {
-    /// With `is_scored`, includes every TEXT field, because a word's score also depends on fields outside the query.
+    /// Selects the fields specified by `of`. If `is_scored` is set, words are looked up in every TEXT field, because a
+    /// word's score also depends on fields outside the query.
     pub(super) fn new(index: &'a Index, of: TermSource, is_scored: bool) -> Result<LookupFields<'a>, Error> {
         Ok(LookupFields(match of {
             TermSource::Tags(field) => {

@@ -28,8 +28,9 @@ impl Index {
         self.graphs().flat_map(|(_, name, vectors)| vectors.save(name))
     }
 
-    /// Rebuilds this index's graphs from the saved chunks of all indexes, which is slow. The returned closure installs
-    /// the graphs in the index, which may have changed in the meantime.
+    /// Restores this index's graphs from `parts`, which holds the saved chunks of all indexes. Restoring is slow, so
+    /// installation is a separate step: call the returned closure with the index, which may have changed in the
+    /// meantime.
     pub fn restore_graphs(&self, parts: &[Vec<u8>]) -> impl FnOnce(&mut Index) + use<> {
         let restored = Vec::from_iter(
             self.graphs().filter_map(|(at, name, vectors)| Some((at, vectors.restore(name, parts)?))),

@@ -1,4 +1,5 @@
-//! The weighted word count of each document. Scoring reads it for every match, so most lengths are stored in two bytes.
+//! Document lengths, measured as weighted word counts. Scoring reads the length of every match, so lengths are stored
+//! compactly, most in two bytes.
 
 use crate::postings::DocId;
 use crate::shared::CowArc;

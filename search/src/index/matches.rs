@@ -72,7 +72,8 @@ impl<'a> Search<'a> {
         Ok(Search { cx, request, plan, is_scored, neighbors, is_visible })
     }
 
-    /// Runs the plan, but defers required range conditions that cover at least `wide` values.
+    /// Runs the plan. Required range conditions that cover at least `wide` values are not evaluated, but returned with
+    /// the candidates.
     pub(super) fn candidates(&mut self, wide: usize) -> Result<Candidates<'a>, Error> {
         let ranges = self.plan.take_ranges(wide);
         let detail = if self.is_scored { MatchDetail::Scores } else { MatchDetail::None };

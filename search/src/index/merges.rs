@@ -4,14 +4,15 @@ use super::Index;
 use crate::inverted::Merge;
 use std::sync::Arc;
 
-/// A merge preempts one that is at least this many times larger. This keeps new segments from piling up behind a long
-/// merge, while all merges together need little more memory than the largest.
+/// A new merge preempts the running merge if the running merge is at least this many times larger. Preemption keeps new
+/// segments from piling up behind a long merge, and the factor keeps the total memory usage close to that of the
+/// largest merge.
 const PREEMPTION_FACTOR: usize = 4;
 
 /// The merges in progress. Only one instance may exist per index.
 #[derive(Default)]
 pub struct MergeScheduler {
-    /// Each merge with its field's position. The last merge is running, and the others are suspended.
+    /// Each merge with its field's position in the schema. The last merge is running, and the others are suspended.
     stack: Vec<(usize, Merge)>,
     /// The field to check first for a due merge, in round-robin order.
     turn: usize,
@@ -40,7 +41,7 @@ impl MergeScheduler {
     }
 
     /// Merges about `budget` bytes, and deducts them from the budget. If the merge finishes, returns a cheap closure
-    /// that installs the result. Call it before the next [`MergeScheduler::begin`].
+    /// that installs the result. Call the closure before the next [`MergeScheduler::begin`].
     pub fn advance(&mut self, budget: &mut usize) -> Option<impl FnOnce(&mut Index) + use<>> {
         let (field, merge) = self.stack.pop_if(|(_, merge)| merge.advance(budget))?;
         let merged = merge.finish();
@@ -51,7 +52,7 @@ impl MergeScheduler {
 }
 
 impl Index {
-    /// Does all merges that are due.
+    /// Runs all due merges to completion.
     pub fn merge(&mut self) {
         let mut merges = MergeScheduler::default();
         let mut budget = usize::MAX;

@@ -1,4 +1,4 @@
-//! The documents of one index on one node.
+//! A search index over the documents stored on this node.
 
 mod lengths;
 mod records;
@@ -94,7 +94,9 @@ impl Index {
         self.merge();
     }
 
-    /// Does the quick part of [`Index::put`]. Requires: no document has changed since the analysis.
+    /// Stores an analyzed document. This is the fast part of [`Index::put`].
+    ///
+    /// Requires: no document has changed since the analysis.
     pub fn apply(&mut self, key: &[u8], Analysis { doc, content }: Analysis) {
         if let Err(error) = &content {
             self.history.failures += 1;
@@ -182,8 +184,8 @@ impl Index {
         self.columns.iter().map(|column| column.terms.wasted_bytes()).sum()
     }
 
-    /// Returns the cumulative size of the vectors and long strings that were replaced or removed. A snapshot keeps
-    /// alive any that are released after it was taken.
+    /// Returns the cumulative size of the vectors and long strings that were replaced or removed. Values released after
+    /// a snapshot was taken may stay in memory until that snapshot is dropped.
     pub fn released_bytes(&self) -> u64 {
         self.released_bytes
     }

@@ -1,4 +1,4 @@
-//! KNN: the matches with the nearest vectors.
+//! K-nearest-neighbor (KNN) search among the documents that match a query's filter.
 
 use super::matches::{Candidates, Search};
 use crate::doc_set::DocSet;
@@ -8,10 +8,11 @@ use crate::vector::{Neighbor, VectorId, Vectors};
 use roaring::RoaringBitmap;
 
 impl Search<'_> {
-    /// Returns the nearest matches, and keeps their distances.
+    /// Returns the K nearest matches, and stores their distances in `self.neighbors`.
     pub(super) fn nearest(&mut self, knn: &Knn) -> Result<DocSet, Error> {
         let vectors = self.cx.index.vectors(&knn.to)?;
-        // Defer wide range conditions, because a graph search tests only the documents that it visits.
+        // Defer range conditions that match many documents: a graph search needs to test only the documents that it
+        // visits.
         let wide = vectors.graph_plan(knn.k, knn.ef_runtime).map_or(usize::MAX, |(_, few)| few);
         let candidates = self.candidates(wide)?;
         let mut found = KnnSearch { search: self, knn, vectors, candidates }.find()?;
@@ -37,7 +38,7 @@ impl KnnSearch<'_> {
             if found.len() == self.knn.k {
                 return Ok(found);
             }
-            // Several vectors belonged to the same document, so retry with more.
+            // Too few documents were found, because one document can have several vectors. Retry with more vectors.
             wanted = wanted.saturating_mul(4);
         }
         self.among(&self.matching_vectors()?)
@@ -51,7 +52,8 @@ impl KnnSearch<'_> {
         self.candidates.contains(doc) && self.search.can_see(doc)
     }
 
-    /// Returns the K nearest matching documents for these vectors. A document ranks by its nearest vector, then by age.
+    /// Returns the K nearest matching documents that have a vector in `ids`. Documents are ranked by their nearest
+    /// vector, then by insertion order.
     fn among(&self, ids: &[VectorId]) -> Result<Vec<Neighbor>, Error> {
         let cx = self.search.cx;
         let mut all = Vec::with_capacity(ids.len());
@@ -73,7 +75,7 @@ impl KnnSearch<'_> {
                 all[at..].select_nth_unstable_by(sorted - at - 1, compare).0.sort_unstable_by(compare);
             }
             cx.deadline.spend(1 + self.candidates.ranges.len())?;
-            // A document that does not match can have the same vector as one that does.
+            // Check the filter again, because matching and non-matching documents can share a vector.
             if seen.insert(all[at].doc) && self.accepts(all[at].doc) {
                 found.push(all[at]);
             }

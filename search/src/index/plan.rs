@@ -18,7 +18,7 @@ pub(super) enum PlanOp<'a> {
     Phrase,
     /// An AND whose words are near each other.
     Near(&'a Proximity),
-    /// An OR without children matches nothing.
+    /// The union of the children. Matches nothing if there are none.
     Or,
     /// An OR of the terms that match a pattern. The highest-scoring term determines the score.
     Expansions,
@@ -45,8 +45,8 @@ pub(super) struct Plan<'a> {
     pub size: usize,
     /// The number of posting lists in this subtree.
     pub lists: usize,
-    /// The documents that match this node. When computing positions or scores, this set filters out documents that are
-    /// in the node's posting lists but match the query only through another node. `None` if no such filter is needed.
+    /// The documents that match this node, or `None` if its posting lists need no filtering. A document can appear in
+    /// those lists without matching the node, in which case the node must not contribute to its positions or score.
     pub matches: Option<DocSet>,
     /// The query leaf from which this node was built.
     pub condition: Option<&'a Node>,

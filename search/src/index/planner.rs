@@ -13,7 +13,7 @@ use crate::vector::Neighbor;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The cost of a term lookup, in deadline work units.
+/// The cost of a term lookup, in the work units passed to `Deadline::spend`.
 const LOOKUP_WORK: usize = 32;
 
 pub(super) struct Planner<'a, 'r> {
@@ -158,7 +158,8 @@ impl<'a> Planner<'a, '_> {
     }
 }
 
-/// Scores the word, its stem and other words with that stem separately, so that an exact match ranks highest.
+/// Plans a stemmed word as a union of three terms: the word, its stem, and all words with that stem. Each term is
+/// scored separately, so an exact match ranks highest.
 fn stemmed<'a>(fields: &LookupFields<'a>, word: &[u8], stem: &[u8]) -> Plan<'a> {
     let terms = [
         Some(fields.exact(word)),

@@ -1,4 +1,4 @@
-//! A condition for a NUMERIC or GEO field.
+//! Evaluates range conditions on NUMERIC fields and radius conditions on GEO fields.
 
 use super::batch::SearchContext;
 use super::column::Column;
@@ -11,7 +11,8 @@ use std::ops::RangeInclusive;
 
 /// The cost of testing one document, relative to reading one entry of a range.
 const TEST_COST: usize = 4;
-/// Beyond this radius or latitude, the geohash boxes may not cover the whole circle.
+/// The maximum radius and latitude for a search by geohash boxes. Beyond these, the boxes may not cover the whole
+/// circle, so every point is tested.
 const MAX_BOXED_METERS: f64 = 500_000.0;
 const MAX_BOXED_LATITUDE: f64 = 75.0;
 

@@ -26,7 +26,7 @@ pub(super) struct DocTable {
     /// The documents sorted by lookup code, then by key.
     by_key: SortedList<(u32, DocId)>,
     pub lengths: DocLengths,
-    /// The documents sorted by length, then by age. The query `*` returns them in this order.
+    /// The documents sorted by weighted word count, then by insertion order. The query `*` returns them in this order.
     pub by_length: SortedList<DocId>,
     /// Document scores that differ from the index's default.
     pub scores: Slab<f64>,

@@ -13,7 +13,8 @@ use crate::request::Request;
 use protocol::Reply;
 
 impl<'a> Plan<'a> {
-    /// Returns the node's type name, term and children. The expansions of a single condition are omitted.
+    /// Returns the node's type name, term and children. A node built from a single query condition is shown as a leaf,
+    /// even if it expands to several terms.
     fn label(&self, cx: SearchContext<'_>) -> (&'static str, String, &[Plan<'a>]) {
         if let Some((kind, term)) = self.condition.map(|node| node.label(&cx.index.definition)) {
             return (kind, term, &[]);
@@ -23,7 +24,7 @@ impl<'a> Plan<'a> {
             PlanOp::Not => "NOT",
             PlanOp::Optional => "OPTIONAL",
             PlanOp::Weighted(weight) => return ("WEIGHT", weight.to_string(), &self.parts),
-            // Ranges that the planner merged from an OR.
+            // A leaf without a condition holds numeric ranges that the planner merged from an OR.
             _ if self.parts.is_empty() => "NUMERIC",
             _ => "INTERSECT",
         };
@@ -52,7 +53,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Writes one profile entry. The caller must then write its `parts` children.
+/// Writes one profile entry. `parts` is the number of child entries, which the caller must write next.
 fn write_step(kind: &str, term: &str, stats: &[(&str, usize)], parts: usize, reply: &mut Reply<'_>) {
     reply.map(1 + usize::from(!term.is_empty()) + stats.len() + usize::from(parts > 0));
     reply.simple("Type");
@@ -72,8 +73,8 @@ fn write_step(kind: &str, term: &str, stats: &[(&str, usize)], parts: usize, rep
 }
 
 impl Index {
-    /// Searches, and writes the steps of the plan with their counts. Returns the number of matches.
-    /// `end_phase` is called after the plan is made, and after it has run.
+    /// Runs a search, and writes each plan node with its counters to `reply`. Returns the number of matches.
+    /// `end_phase` is called twice: after planning and after execution.
     pub fn profile(
         &self,
         request: &Request,

@@ -12,12 +12,12 @@ pub(super) struct Scores<'a> {
     cx: SearchContext<'a>,
     scorer: &'a Scorer,
     pub mean_length: f64,
-    /// `lengths`, `totals` and `seen_at` have one entry per document in the batch.
+    /// The weighted word count of each document. Like `totals` and `seen_at`, this is indexed by position in the batch.
     lengths: Vec<f64>,
     totals: Vec<f64>,
     /// Scratch space for [`Scores::combine`]: the position of each document's merged summand.
     seen_at: Vec<u32>,
-    /// Pairs of a batch index and a partial score. Each plan node appends its own.
+    /// The partial scores appended by plan nodes, each paired with its document's index in the batch.
     summands: Vec<(u32, f64)>,
 }
 
@@ -118,7 +118,8 @@ impl<'a> Scores<'a> {
                 self.combine(start, &both);
             }
         }
-        // Summing can be deferred to the end, unless a maximum is involved.
+        // Partial scores that are only added can wait for the final sum. If this node or the scorer takes a maximum,
+        // they must be combined now.
         if matches!(plan.step, PlanOp::Expansions) || *self.scorer == Scorer::DisMax {
             self.combine(start, both);
         }
@@ -137,7 +138,7 @@ impl<'a> Scores<'a> {
         Ok(())
     }
 
-    /// Turns the summands from `start` on, which are frequencies, into scores.
+    /// Converts `summands[start..]` from term frequencies to scores.
     fn score_frequencies(&mut self, start: usize, idf: f64) {
         let rest = &mut self.summands[start..];
         if self.scorer.is_bm25std() {

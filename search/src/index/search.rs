@@ -22,7 +22,7 @@ use std::ops::{ControlFlow, RangeInclusive};
 
 /// The cost of ranking one match, relative to stepping over one document in a sorted list.
 const RANK_COST: usize = 4;
-/// The cost of reading a key, in deadline work units.
+/// The cost of reading a key, in the work units passed to `Deadline::spend`.
 const READ_WORK: usize = 64;
 
 /// Reads a document from the keyspace by its key. SORTBY uses it for strings that are not SORTABLE, because the index
@@ -32,8 +32,8 @@ pub type DocumentReader<'a> = &'a dyn Fn(&[u8]) -> Option<Document>;
 impl Index {
     /// Returns the hits that [`Request::page`] needs: the top hits up to the end of the page, or all KNN results.
     ///
-    /// Invisible documents are neither returned nor counted. `is_timed_out` is polled periodically, and aborts the search if
-    /// it returns true.
+    /// Documents rejected by `is_visible` are neither returned nor counted. `is_timed_out` is polled periodically, and
+    /// the search is aborted if it returns true.
     pub fn search(
         &self,
         request: &Request,
@@ -164,10 +164,10 @@ impl<'a> Search<'a> {
         (prefers_short && self.neighbors.is_empty()).then(|| first_of(&mut index.records.by_length.iter()))?
     }
 
-    /// Returns the first `len` matches, and the greatest score of all.
+    /// Returns the top `len` matches in the given order, and the highest score of any match.
     fn top(&self, docs: &DocSet, len: usize, order: Order) -> Result<(Vec<Match<'_>>, f64), Error> {
         let mut top = TopN::new(len, |a: &Match<'_>, b: &Match<'_>| {
-            // The score decides most comparisons without a document lookup.
+            // Compare scores first, which decides most comparisons without a document lookup.
             let by_score =
                 if order == Order::Score { b.score().total_cmp(&a.score()) } else { Ordering::Equal };
             by_score.then_with(|| order.compare(&a.rank(), &b.rank()))
@@ -185,7 +185,7 @@ impl<'a> Search<'a> {
         Ok((top.into_sorted(), max_score))
     }
 
-    /// Returns the hits of the first `len` matches.
+    /// Ranks `docs` and returns the top `len` as hits.
     fn first(&self, docs: &DocSet, len: usize, stored: DocumentReader<'_>) -> Result<Hits, Error> {
         let (top, max_score) = self.top(docs, len, self.request.order)?;
         let has_starts = |&field: &usize| {
@@ -203,8 +203,8 @@ impl<'a> Search<'a> {
         Ok(Hits { hits, max_score, ..Hits::default() })
     }
 
-    /// Sorts by a string field for which the index stores only prefixes. Reads the full strings for `first`, and for
-    /// all matches that tie with its last element.
+    /// Sorts by a string field for which the index stores only prefixes. `first` holds the top matches by prefix. Their
+    /// strings are read from the keyspace, as are those of all matches that tie with the last of them.
     fn by_stored_text(
         &self,
         docs: &DocSet,

@@ -50,7 +50,7 @@ impl TextSummary {
 
 #[derive(Clone, Default)]
 pub(super) struct TextSummaries {
-    /// A compact form for summaries that have no gaps, and whose counts fit in 16 bits.
+    /// Compact storage for the common case: the field holds a single string, and all counts fit in 16 bits.
     small: Slab<(TextHead, [u16; 4])>,
     large: Slab<TextSummary>,
 }

@@ -14,12 +14,12 @@ pub(super) struct FieldList<'a> {
     /// The field's index among the schema's TEXT fields. `None` for a tag.
     pub field: Option<u8>,
     pub weight: f64,
-    /// Whether the query names this field. Only those fields decide a match, but scoring uses the frequencies in all
-    /// fields.
+    /// Whether the query searches this field. Only queried fields decide whether a document matches, but scoring uses
+    /// the term frequencies in all fields.
     pub is_queried: bool,
 }
 
-/// A term for scoring: one word or tag, or all words with the same stem or sound.
+/// A query term that is scored as a unit: one word or tag, or all words with the same stem or phonetic code.
 pub(super) struct Term<'a> {
     /// The term's posting lists, sorted by field.
     pub lists: Vec<FieldList<'a>>,
@@ -42,7 +42,7 @@ fn union_of<'a>(
 }
 
 impl<'a> Term<'a> {
-    /// Creates the term of one word or tag.
+    /// Creates a term from the posting lists of a single word or tag.
     pub(super) fn new(lists: Vec<FieldList<'a>>) -> Term<'a> {
         Term { is_disjoint: lists.iter().all(|list| list.field == lists[0].field), lists, doc_count: 0 }
     }
@@ -124,7 +124,8 @@ pub(super) fn find_phrase(
     Ok(())
 }
 
-/// Moves each start for which `start + offset` is in `positions` to the front of the slice. Returns their count.
+/// Moves the candidate phrase starts for which `start + offset` is in `positions` to the front of `starts`. Returns how
+/// many there are.
 #[inline]
 fn keep_continued(starts: &mut [u32], offset: u32, positions: impl Iterator<Item = u32>) -> usize {
     let mut at = 0;

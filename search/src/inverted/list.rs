@@ -7,14 +7,15 @@
 //!  block    first document, three widths, gaps - 1, frequencies - 1, positions
 //! ```
 //!
-//! The three arrays of a block are bit-packed, so each value can be read without the others.
+//! The three arrays in a block (document ID gaps, frequencies and positions) are each bit-packed at a fixed width,
+//! which allows random access.
 
 use crate::doc_set::{DocSet, DocSetBuilder, set_bit};
 use crate::postings::DocId;
 use tantivy_bitpacker::{BitPacker, BitUnpacker};
 
 const BLOCK_LEN: usize = 64;
-/// The number of bits that encode an array's bit width. All values are below 2^31.
+/// The number of bits that encode an array's bit width. Five are enough because all values are below 2^31.
 const WIDTH_BITS: u32 = 5;
 /// A list also gets a bitmap if that costs at most this many bits per document.
 const BITMAP_BITS: usize = 24;
@@ -43,7 +44,7 @@ pub(super) fn read_varint(bytes: &mut &[u8]) -> usize {
     number
 }
 
-/// Appends values, and returns the number of bits that each takes.
+/// Bit-packs `values` and appends them to `out`. Returns the number of bits per value.
 fn pack(values: impl Iterator<Item = u32> + Clone, out: &mut Vec<u8>) -> u16 {
     let width = (u32::BITS - values.clone().fold(0, |all, value| all | value).leading_zeros()) as u8;
     assert!(width < 1 << WIDTH_BITS, "a wider value would damage the other widths");
@@ -160,7 +161,7 @@ impl<'a> List<'a> {
         ListSections { first_word, bitmap, skips, blocks }
     }
 
-    /// Whether all of its documents are known to be live.
+    /// Whether all documents in the list are known to be live (not removed).
     pub(crate) fn is_whole(&self) -> bool {
         self.live.is_none()
     }
@@ -282,7 +283,8 @@ impl<'a> Cursor<'a> {
         self.at += 1;
     }
 
-    /// Visits the documents below `end`. `visit` gets the cursor to read their frequencies and positions.
+    /// Advances over the documents with IDs below `end`, calling `visit` for each. `visit` can use the cursor to read
+    /// the term's frequency and positions.
     #[inline(always)]
     pub(crate) fn for_each_below(&mut self, end: DocId, mut visit: impl FnMut(DocId, &mut Cursor<'a>)) {
         while self.doc < end {

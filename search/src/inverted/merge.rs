@@ -12,7 +12,7 @@ const DROPPED: u32 = u32::MAX;
 
 pub(crate) struct Merge {
     pub(super) inputs: Vec<LiveSegment>,
-    /// For each input, maps the terms merged so far to their numbers in the output.
+    /// For each input, maps the index of each term merged so far to its index in the output segment.
     numbers: Vec<Vec<u32>>,
     writer: SegmentWriter,
     memory: TransientMemory,
@@ -84,7 +84,7 @@ impl Merge {
         heads.is_empty()
     }
 
-    /// Requires: all terms have been merged.
+    /// Builds the merged segment. Requires: all terms have been merged.
     pub(crate) fn finish(mut self) -> MergeOutput {
         // Account for the temporary copy made when the result is shrunk to fit.
         let _copy = TransientMemory::new(self.input_bytes());
@@ -100,7 +100,7 @@ impl Merge {
     }
 }
 
-/// Copies the live documents of all lists in their order.
+/// Merges the live documents of all lists into `out`, in ascending ID order.
 fn interleave(cursors: &mut [(List<'_>, Cursor<'_>)], out: &mut ListWriter) {
     loop {
         let mut first = 0;
@@ -115,7 +115,7 @@ fn interleave(cursors: &mut [(List<'_>, Cursor<'_>)], out: &mut ListWriter) {
         if lowest == END {
             return;
         }
-        // If several lists have a document, it is live in at most one.
+        // Ties need no deduplication: a document that appears in several lists is live in at most one.
         let (list, cursor) = &mut cursors[first];
         cursor.for_each_below(second.max(lowest + 1), |doc, cursor| {
             if list.is_live(doc) {

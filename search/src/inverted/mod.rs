@@ -20,21 +20,21 @@ use crate::postings::DocId;
 use crate::shared::CowArc;
 use part::LiveSegment;
 
-/// A segment is merged with all smaller ones when the combined size reaches this percentage of its own. Small segments
-/// use a higher threshold, because their merges dominate the cost of writes, while large segments dominate the cost of
-/// searches.
+/// A segment is merged with all smaller segments when the combined size reaches this percentage of its size. Small
+/// segments use a higher threshold, so they are merged less eagerly: merging them dominates the cost of writes, whereas
+/// the cost of searches depends mostly on the large segments.
 const GROWTH_PERCENT: usize = 150;
 const SMALL_GROWTH_PERCENT: usize = 400;
 const SMALL_BYTES: usize = 32 << 10;
 /// Limits on the total size and number of a merge's inputs, which bound its memory usage.
 const MERGE_BYTES: usize = 64 << 20;
 const MERGE_PARTS: usize = 64;
-/// The number of entries that [`count_terms`] looks at.
+/// The approximate number of dictionary entries that [`count_terms`] samples.
 const SAMPLE_LEN: usize = 4096;
 
 #[derive(Clone, Default)]
 pub(crate) struct InvertedIndex {
-    /// The smallest segment comes first.
+    /// The segments, sorted by ascending size.
     parts: Vec<LiveSegment>,
 }
 
@@ -48,7 +48,7 @@ impl InvertedIndex {
         self.parts.iter().map(LiveSegment::dead_bytes).sum()
     }
 
-    /// Returns the part of [`InvertedIndex::dead_bytes`] for which merges are due.
+    /// Returns the part of [`InvertedIndex::dead_bytes`] in segments that are due to be compacted.
     pub(crate) fn wasted_bytes(&self) -> usize {
         self.parts.iter().filter(|part| part.is_wasteful()).map(LiveSegment::dead_bytes).sum()
     }
@@ -89,7 +89,7 @@ impl InvertedIndex {
         part
     }
 
-    /// Adds the segment of one document.
+    /// Adds a segment that contains only `doc`.
     pub(crate) fn insert(&mut self, doc: DocId, segment: Segment) {
         debug_assert!(!self.parts.iter().any(|part| part.live.contains(doc)));
         let weight = segment.memory_bytes();
@@ -137,8 +137,8 @@ impl InvertedIndex {
         free.find(|part| part.is_wasteful()).map(|part| Merge::new(vec![part.clone()]))
     }
 
-    /// Replaces a merge's inputs with its output, preserving removals made during the merge. All document IDs are below
-    /// `end`.
+    /// Replaces a merge's inputs with its output, preserving removals made during the merge. `end` is an exclusive
+    /// upper bound on document IDs.
     pub(crate) fn install(&mut self, merged: MergeOutput, end: usize) {
         let mut live = DocSetBuilder::new(end);
         let mut weight = 0;
@@ -159,7 +159,8 @@ impl InvertedIndex {
     }
 }
 
-/// Returns the number of distinct terms that have a document. Beyond [`SAMPLE_LEN`] entries, it is an estimate.
+/// Counts the distinct terms that occur in live documents. The result is an estimate if the segments have more than
+/// [`SAMPLE_LEN`] entries in total.
 pub(crate) fn count_terms<'a>(fields: impl Iterator<Item = &'a InvertedIndex>) -> usize {
     let mut parts: Vec<&LiveSegment> = fields.flat_map(|field| &field.parts).collect();
     parts.sort_by_key(|part| std::cmp::Reverse(part.segment.len()));

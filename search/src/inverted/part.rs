@@ -1,4 +1,4 @@
-//! An immutable segment, paired with the set of its live documents.
+//! An immutable segment of the inverted index, paired with the set of its live (not removed) documents.
 
 use super::list::List;
 use super::segment::Segment;

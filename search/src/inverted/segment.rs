@@ -7,7 +7,8 @@ use std::hash::BuildHasher;
 /// The number of terms per entry in a segment's `guides`.
 const GUIDE_STEP: usize = 8;
 
-/// Returns the first eight bytes as a big-endian integer, which sorts like the text except for ties.
+/// Returns the first eight bytes as a zero-padded big-endian integer. If the results for two texts differ, they compare
+/// the same way as the texts.
 pub(crate) fn leading_bytes(text: &[u8]) -> u64 {
     text.iter().take(8).enumerate().fold(0, |all, (at, &byte)| all | u64::from(byte) << (56 - 8 * at))
 }
@@ -41,7 +42,7 @@ pub(crate) struct Segment {
     /// A sparse index: the [`leading_bytes`] of every `GUIDE_STEP`th term. It narrows a lookup to a few entries, which
     /// matters because entries are far apart in memory.
     guides: Box<[u64]>,
-    /// Sorted pairs of a [`WordForm`] hash and a term number.
+    /// Sorted pairs of a [`WordForm`] hash and a term's index in this segment.
     pub(super) forms: Vec<KeyedId>,
 }
 
@@ -84,7 +85,7 @@ impl Segment {
         let first = self.guides.partition_point(|&guide| guide < key);
         let steps = 1 + gallop(&self.guides[first..], |&guide| guide == key);
         let near = &self.offsets[first * GUIDE_STEP..self.len().min((first + steps) * GUIDE_STEP)];
-        // Most terms differ in their first bytes, which a loop compares faster than `memcmp`.
+        // Compare byte by byte: most terms differ early, so a loop is faster than calling `memcmp`.
         let is_before = |&offset: &u32| self.entry_at(offset).0.text.iter().lt(text);
         // Touch the entries first, so that their cache misses overlap. The binary search would incur them one at a
         // time.
@@ -117,7 +118,8 @@ impl SegmentWriter {
         }
     }
 
-    /// Copies an encoded entry from another segment, or starts a new entry. Returns its term number.
+    /// Appends an encoded entry from another segment, or starts a new entry if `bytes` is empty. Returns the entry's
+    /// index.
     pub(super) fn add_entry(&mut self, bytes: &[u8]) -> u32 {
         let Segment { entries, offsets, .. } = &mut self.segment;
         offsets.push(u32::try_from(entries.len()).expect("fields and merges have limits"));

@@ -1,4 +1,4 @@
-//! The attributes in `=>{$name: value; …}`.
+//! Parses query attributes: `=>{$name: value; …}`.
 
 use super::Node;
 use super::parser::{ParseResult, Parser};

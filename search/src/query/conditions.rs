@@ -1,4 +1,4 @@
-//! The conditions that begin with the name of a field.
+//! Parses query conditions on a named field, such as `@price:[1 10]` or `@color:{red}`.
 
 use super::parser::{ParseResult, Parser};
 use super::scanner::{Scanner, unescape};
@@ -39,8 +39,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Looks up the field. Returns `None` if it cannot match: it is NOINDEX or, in dialect 1, unknown or of the wrong
-    /// type.
+    /// Looks up the field. Returns `None` if no document can match, because the field is NOINDEX or, with `DIALECT 1`,
+    /// because it is unknown or has the wrong type.
     fn searchable(
         &self,
         named: &FieldRef<'a>,
@@ -62,7 +62,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Parses a condition on anything but text, if one follows.
+    /// Parses a TAG, NUMERIC, GEO or VECTOR_RANGE condition, if one comes next.
     fn value_condition(&mut self, named: &FieldRef<'a>) -> Result<Option<Node>, Error> {
         let mut ahead = self.input;
         if let Some(operator) = ["==", "!=", ">=", "<=", ">", "<"].into_iter().find(|text| ahead.token(text))
@@ -239,7 +239,7 @@ pub(crate) fn numbers(field: Option<usize>, min: (f64, bool), max: (f64, bool)) 
     field.filter(|_| !is_empty).map_or(Node::Nothing, |field| Node::Numbers { field, range })
 }
 
-/// Like [`numbers`], for a GEO field.
+/// Builds a radius condition on a GEO field. If `field` is `None`, the condition matches nothing.
 pub(crate) fn circle(
     field: Option<usize>,
     [longitude, latitude, radius]: [f64; 3],

@@ -1,4 +1,5 @@
-//! Parsing for dialect 1. Its operators, from lowest to highest precedence:
+//! Parses the legacy query syntax, `DIALECT 1`. The table lists its operators from lowest to highest precedence, with
+//! example queries and how they are grouped:
 //!
 //! ```text
 //!  ~ …        reaches to the next ~            ~a -b ~c      ~(a -b) ~c
@@ -13,7 +14,7 @@ use super::Node;
 use super::parser::{ParseResult, Parser, combine};
 
 impl Parser<'_> {
-    /// Parses clauses up to the end of the group, or to one that begins with any of `ends`.
+    /// Parses an AND of clauses. Stops at the end of the group, or before a clause that starts with a byte in `ends`.
     pub(super) fn intersection(&mut self, ends: &[u8]) -> ParseResult {
         let mut parts = Vec::new();
         loop {
@@ -28,8 +29,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses clauses separated by `|`. Inside a field modifier, stops before `| @other`, because no word is in both
-    /// fields.
+    /// Parses clauses separated by `|`. Inside a field modifier, stops before `| @other`: nested modifiers intersect,
+    /// so that clause could never match.
     pub(super) fn alternatives(&mut self, are_of_field: bool) -> ParseResult {
         let mut parts = Vec::new();
         loop {

@@ -1,4 +1,4 @@
-//! The text of FT.EXPLAIN.
+//! Formats a parsed query for FT.EXPLAIN.
 
 use super::{Node, Pattern, Query, TextFields, VectorClause};
 use crate::deadline::Deadline;
@@ -177,7 +177,8 @@ impl Printer<'_> {
     }
 }
 
-/// Returns a bound and its operator in the shorter of two forms: inclusive (`inside`) or exclusive (`outside`).
+/// Returns a range bound and its comparison operator for display. Ranges are stored with inclusive bounds, so this
+/// picks whichever prints shorter: the stored value (`inside`) with `<=`, or the adjacent double (`outside`) with `<`.
 fn bound(inside: f64, outside: f64) -> (f64, &'static str) {
     if outside.to_string().len() < inside.to_string().len() { (outside + 0.0, "<") } else { (inside, "<=") }
 }

@@ -47,14 +47,14 @@ pub(crate) enum Node {
     },
     Or(Vec<Node>),
     Not(Box<Node>),
-    /// Matches all documents, and adds to the score of those that match the node.
+    /// The `~` operator. Matches all documents, but those that match the child node score higher.
     Optional(Box<Node>),
     Weighted(Box<Node>, f64),
     Words {
         fields: TextFields,
         pattern: Pattern,
     },
-    /// A word, and those with the same stem.
+    /// Matches `word` and all other words with the same stem.
     Stemmed {
         fields: TextFields,
         word: Vec<u8>,
@@ -87,7 +87,7 @@ pub(crate) enum Node {
     },
     /// A VECTOR_RANGE, as an index into [`Query::ranges`].
     Range(usize),
-    /// INKEYS: sorted, and without duplicates.
+    /// The keys listed in INKEYS, sorted and deduplicated.
     Keys(Vec<Vec<u8>>),
 }
 
@@ -126,7 +126,7 @@ impl Node {
         }
     }
 
-    /// Adds the fields that decide whether a document matches. The TEXT fields go to `texts`.
+    /// Collects the fields that decide whether a document matches: TEXT fields in `texts`, and the rest in `others`.
     pub(crate) fn add_fields(&self, others: &mut FieldSet, texts: &mut TextFields) {
         match *self {
             Node::Tags { field, .. }
@@ -199,7 +199,7 @@ impl Query {
         }
         self.clauses += conditions.len();
         match std::mem::replace(&mut self.filter, Node::Nothing) {
-            // The `*` in `*=>[KNN …]` does not contribute to the score.
+            // Drop the `*` in `*=>[KNN …]`, so that it does not contribute to the score.
             Node::All if self.knn.is_some() => {}
             Node::And(parts) => conditions.extend(parts),
             filter => conditions.push(filter),

@@ -8,7 +8,7 @@
 //!  atom      "(" union ")"  |  "*"  |  words  |  "@" field ":" ( unary | "{" … "}" | "[" … "]" )  |  ismissing(@field)
 //! ```
 //!
-//! Dialect 1 has the same atoms, but different operator precedence.
+//! The legacy syntax, `DIALECT 1`, has the same atoms but different operator precedence.
 
 use super::scanner::Scanner;
 use super::{Node, Proximity, Query, TextFields, VectorRange};
@@ -19,7 +19,7 @@ use crate::node_options::NodeOptions;
 use crate::words::{Language, is_word_byte};
 use std::collections::BTreeMap;
 
-/// The options of a request that affect how its query is read.
+/// The request options that affect query parsing.
 #[derive(Default)]
 pub(crate) struct ParseOptions<'a> {
     pub parameters: BTreeMap<&'a [u8], &'a [u8]>,
@@ -44,7 +44,8 @@ pub(super) struct Parser<'a> {
     pub scope: Option<TextFields>,
     pub stemmed: TextFields,
     pub phonetic: TextFields,
-    /// Caches synonym lookups. A lookup reads all of a word's groups, which can be far larger than its result.
+    /// Caches each word's synonyms. A lookup scans every synonym group that contains the word, so it can be expensive
+    /// even if the result is small.
     pub synonyms: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
     depth: usize,
     clauses: usize,
@@ -96,7 +97,7 @@ impl<'a> Parser<'a> {
 
     pub(super) fn is_at_end_of_group(&mut self) -> bool {
         self.input.skip_separators();
-        // `skip_separators` skips `=` unless it starts `=>`, which ends the group.
+        // A `=` here must start `=>`, which ends the group, because `skip_separators` skips any other `=`.
         matches!(self.input.peek(), None | Some(b')' | b'='))
     }
 
@@ -162,8 +163,8 @@ impl<'a> Parser<'a> {
         if self.context.is_dialect_1 && self.is_at_plain_word() { self.plain_words() } else { self.words() }
     }
 
-    /// Whether `$name` is a syntax error. Redis has no PARAMS in dialect 1. Here they are accepted if present, so that
-    /// KNN queries work in any dialect.
+    /// Whether this is a dialect 1 query without PARAMS, in which `$name` is a syntax error. Unlike Redis, this parser
+    /// accepts parameters in dialect 1 if PARAMS is given, so that KNN queries work in any dialect.
     fn is_pure_dialect_1(&self) -> bool {
         self.context.is_dialect_1 && self.context.parameters.is_empty()
     }
@@ -181,7 +182,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Returns the value of `$name`, if that comes next.
+    /// Consumes a `$name` parameter reference if one comes next, and returns its value.
     pub(super) fn parameter(&mut self) -> Result<Option<&'a [u8]>, Error> {
         if !self.input.eat("$") {
             return Ok(None);

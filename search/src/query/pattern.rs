@@ -14,7 +14,7 @@ pub(crate) enum Pattern {
         word: Vec<char>,
         edits: usize,
     },
-    /// The text of `w'…'`, with its escapes.
+    /// The contents of a `w'…'` wildcard pattern, with escape sequences left in place.
     Wildcard(Vec<u8>),
     /// A prefix, suffix or infix below the minimum length. As in Redis, it matches nothing.
     TooShort(Box<Pattern>),
@@ -46,7 +46,7 @@ impl Pattern {
         Ok(Pattern::Fuzzy { word, edits })
     }
 
-    /// Returns the bytes with which each match begins.
+    /// Returns the literal prefix shared by all matching terms, which may be empty.
     pub(crate) fn prefix(&self) -> &[u8] {
         match self {
             Pattern::Exact(text) | Pattern::Prefix(text) => text,

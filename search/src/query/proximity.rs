@@ -1,4 +1,4 @@
-//! SLOP and INORDER.
+//! Checks word positions against the SLOP and INORDER constraints.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -39,7 +39,7 @@ fn fit_in_order(mut parts: Vec<&[u32]>, width: usize) -> bool {
     false
 }
 
-/// Like [`fit_in_order`], but in any order. A single word cannot satisfy all parts.
+/// Like [`fit_in_order`], but the parts may occur in any order. They must not all match at the same position.
 fn fit(mut parts: Vec<&[u32]>, width: usize) -> bool {
     let mut last = parts.iter().fold(0, |last, part| part[0].max(last));
     // If several parts are at the same position, advance the one whose next occurrence is earliest.

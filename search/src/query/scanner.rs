@@ -7,7 +7,7 @@ use crate::words::is_word_byte;
 pub(super) struct Scanner<'a> {
     text: &'a [u8],
     pub at: usize,
-    /// In dialect 1, single quotes around words are treated as separators.
+    /// Whether the query uses `DIALECT 1`, which treats single quotes around words as separators.
     is_dialect_1: bool,
 }
 
@@ -67,7 +67,7 @@ impl<'a> Scanner<'a> {
         self.take_while(|byte| byte <= b' ');
     }
 
-    /// Skips white space, and punctuation that means nothing between words.
+    /// Skips whitespace and any punctuation that only separates words.
     pub(super) fn skip_separators(&mut self) {
         loop {
             let is_separator = match *self.rest() {
@@ -91,7 +91,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Reads a word and resolves its escapes. It may be empty.
+    /// Reads and unescapes a word. The result is empty if no word comes next.
     pub(super) fn word(&mut self) -> Vec<u8> {
         let mut word = self.take_while(is_word_byte).to_vec();
         while let Some(byte) = self.escaped() {
@@ -102,7 +102,7 @@ impl<'a> Scanner<'a> {
         word
     }
 
-    /// Reads a text in single or double quotes, and returns it with its escapes.
+    /// Reads a single- or double-quoted string, and returns its contents without unescaping them.
     pub(super) fn quoted(&mut self) -> Option<&'a [u8]> {
         let (&quote @ (b'"' | b'\''), inside) = self.rest().split_first()? else { return None };
         let mut len = 0;
@@ -113,7 +113,7 @@ impl<'a> Scanner<'a> {
         Some(&inside[..len])
     }
 
-    /// Returns the word at the position, or else the one before it.
+    /// Returns the word to quote in a syntax error: the word at the current position, or else the previous word.
     fn near(&self) -> Excerpt {
         let next = { *self }.take_while(is_word_byte);
         let mut before = self.text[..self.at].rsplit(|&byte| !is_word_byte(byte));
@@ -129,7 +129,7 @@ fn is_escapable(byte: u8) -> bool {
     byte.is_ascii_punctuation() || byte.is_ascii_whitespace()
 }
 
-/// Resolves the escapes of a text.
+/// Removes the backslash from each escape sequence in `text`.
 pub(super) fn unescape(text: &[u8]) -> Vec<u8> {
     let mut bytes = text.iter().copied().peekable();
     let mut plain = Vec::with_capacity(text.len());

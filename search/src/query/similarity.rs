@@ -1,4 +1,4 @@
-//! KNN and VECTOR_RANGE.
+//! Parses the vector clauses of a query: KNN and VECTOR_RANGE.
 
 use super::attributes::{amount, count};
 use super::conditions::FieldRef;
@@ -42,7 +42,7 @@ impl<'a> Parser<'a> {
             },
             // Ignored: the graph is searched once, with the filter applied.
             "BATCH_SIZE" => _ = count("BATCH_SIZE", value, 1)?,
-            // Ignored: each shard returns K hits, and vectors are not compressed.
+            // These tuning options are ignored: each shard always returns K hits, and vectors are not compressed.
             "SHARD_K_RATIO" => _ = amount("SHARD_K_RATIO", value)?,
             "SEARCH_BUFFER_CAPACITY" | "USE_SEARCH_HISTORY" if self.has_graph(&knn.to) => {}
             _ => return Err(Error::VectorOption(name.into())),

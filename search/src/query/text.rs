@@ -1,4 +1,4 @@
-//! The words, phrases and patterns of a query.
+//! Parses the words, phrases and patterns in a query.
 
 use super::parser::{ParseResult, Parser, combine};
 use super::{Node, Pattern, TextFields};
@@ -37,7 +37,7 @@ impl<'a> Parser<'a> {
         Ok(Some(Node::Words { fields, pattern }))
     }
 
-    /// Reads a word or a parameter, in lower case.
+    /// Reads a word or a parameter's value, and converts it to lowercase.
     fn word(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let word = match self.parameter()? {
             Some(value) => Some(value.to_vec()),
@@ -46,7 +46,7 @@ impl<'a> Parser<'a> {
         Ok(word.map(lower_case))
     }
 
-    /// Expands a word to also match words with the same stem or sound, and its synonyms.
+    /// Expands a word to also match its synonyms and any words with the same stem or phonetic code.
     fn expanded(&mut self, fields: TextFields, word: Vec<u8>) -> ParseResult {
         let exact = |word| Node::Words { fields, pattern: Pattern::Exact(word) };
         let mut parts = Vec::new();
@@ -75,7 +75,7 @@ impl<'a> Parser<'a> {
         Ok(combine(parts, Node::Or))
     }
 
-    /// Returns the text of `w'…'` or `w'$name'`, if that comes next.
+    /// Consumes a `w'…'` or `w'$name'` wildcard if one comes next, and returns its pattern.
     pub(super) fn wildcard(&mut self) -> Result<Option<&'a [u8]>, Error> {
         let mut ahead = self.input;
         if self.context.is_dialect_1 || !ahead.eat("w") || ahead.peek() != Some(b'\'') {

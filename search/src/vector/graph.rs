@@ -18,7 +18,7 @@ pub(super) const MAX_LEVEL: usize = 16;
 const LOOKAHEAD: usize = 2;
 /// The number of vectors that are looked up and prefetched together.
 pub(super) const BATCH: usize = 32;
-/// The number of bytes to prefetch for each of a batch's first vectors.
+/// The maximum number of bytes to prefetch up front for each of the first `LOOKAHEAD` vectors in a batch.
 const PREFETCH_BYTES: usize = 2048;
 
 /// A vector and all documents that contain it. Duplicates share a node, because separate nodes would spend all their
@@ -54,7 +54,7 @@ impl Points {
             let vectors = &vectors[..nodes.len()];
             for vector in vectors {
                 vector.bytes.prefetch_header();
-                // The end may be on another page, so warm the TLB for that page too.
+                // The vector may end on another memory page, so prefetch its last byte to warm the TLB.
                 vector.bytes.prefetch(len - 1, 1);
             }
             vectors
@@ -78,14 +78,16 @@ impl Points {
         sorted
     }
 
-    /// Whether any node in `others` is closer to the candidate than the base node is. The distance to the base node is
-    /// the one stored in `candidate`.
+    /// Whether a link to `candidate` would be redundant, because a node in `others` is closer to it than the link's
+    /// source is. `candidate` stores its distance from that source.
     fn is_covered(&self, candidate: Candidate, others: &[u32]) -> bool {
         let vector = &self.slab[candidate.node()].vector;
         others.iter().any(|&other| self.near(vector, other).rank() < candidate.rank())
     }
 
-    /// Chooses up to `most` nodes that lie in different directions. Requires: the candidates are sorted.
+    /// Applies the HNSW neighbor selection heuristic: chooses up to `most` nodes that lie in different directions.
+    ///
+    /// Requires: `candidates` is sorted by distance.
     fn diverse(&self, candidates: &[Candidate], most: usize) -> Vec<u32> {
         let mut chosen = Vec::with_capacity(most);
         for &candidate in candidates {
@@ -121,7 +123,7 @@ impl Candidate {
 /// The parameters of a graph search.
 pub(super) struct SearchParams<'a> {
     pub query: &'a Vector,
-    /// The number of nearest nodes to keep: EF.
+    /// The beam width (EF): the number of nearest nodes to keep.
     pub width: usize,
     /// For a range search: all nodes within this distance are kept, even if there are more than `width`.
     pub radius: Option<f64>,
@@ -137,7 +139,7 @@ pub(super) struct Graph {
     links: Links,
     /// The nodes above level 0, sorted by their top level.
     tall: SortedList<(usize, u32)>,
-    /// Where searches begin: a node of the highest level.
+    /// The entry point for searches, which is a node on the highest level.
     entry: Option<u32>,
     ef_construction: usize,
     rng: fastrand::Rng,
@@ -172,7 +174,7 @@ impl Graph {
         self.links.remove_node(node);
     }
 
-    /// Returns the nodes that were found, or `None` if the budget was too small.
+    /// Searches for the nodes nearest to the query. Returns `None` if the search exceeds `beam.budget`.
     pub(super) fn search(&self, points: &Points, beam: &SearchParams<'_>) -> Result<Option<Vec<u32>>, Error> {
         let Some(entry) = self.entry else { return Ok(Some(Vec::new())) };
         let start = self.descend(points, beam.query, entry, 0);
@@ -180,7 +182,7 @@ impl Graph {
         Ok(found.map(|found| found.into_iter().map(Candidate::node).collect()))
     }
 
-    /// Walks greedily towards the query on the levels above `level`.
+    /// Walks greedily toward the query on the levels above `level`, and returns the nearest node found.
     fn descend(&self, points: &Points, query: &Vector, entry: u32, level: usize) -> Candidate {
         let mut best = points.near(query, entry);
         for level in (level + 1..=self.links.top_level(entry)).rev() {
@@ -274,7 +276,8 @@ impl Graph {
         }
     }
 
-    /// Adds a link. If `from` is full, its neighbors are reselected, and may not include `to`.
+    /// Tries to link `from` to `to`. If `from` has no room for another link, its neighbors are reselected, and `to`
+    /// might not be chosen.
     fn connect(&mut self, points: &Points, from: u32, to: u32, level: usize) {
         let targets = self.links.targets(from, level);
         let capacity = self.links.capacity(level);
@@ -332,7 +335,7 @@ impl Graph {
         }
     }
 
-    /// Links `source` to one of `targets`, the neighbors of a removed node that `source` linked to.
+    /// Replaces a link from `source` to a removed node with a link to one of that node's neighbors, `targets`.
     pub(super) fn bridge(&mut self, points: &Points, source: u32, targets: &[u32], level: usize) {
         let own = self.links.targets(source, level);
         let mut others = targets.to_vec();
@@ -349,7 +352,7 @@ impl Graph {
         (0..=self.links.top_level(node)).map(move |level| self.links.targets(node, level))
     }
 
-    /// Inserts a node without links.
+    /// Inserts a node from a saved graph, without its links.
     pub(super) fn restore_node(&mut self, node: u32, top_level: usize) {
         self.raise(node, top_level);
         if self.entry.is_none_or(|entry| top_level > self.links.top_level(entry)) {
@@ -357,7 +360,7 @@ impl Graph {
         }
     }
 
-    /// Adds a link if it is new and fits.
+    /// Adds a link from a saved graph, unless it is a self-link or a duplicate, or `from` has no room for it.
     pub(super) fn restore_link(&mut self, from: u32, to: u32, level: usize) {
         let targets = self.links.targets(from, level);
         if from != to && targets.len() < self.links.capacity(level) && !targets.contains(&to) {
@@ -372,8 +375,8 @@ impl Graph {
         }
     }
 
-    /// Replaces the paths through a removed node, by adding outgoing links to its sources and incoming links to its
-    /// targets.
+    /// Reconnects the graph around a removed node. The nodes that linked to it (`sources`) get new outgoing links, and
+    /// the nodes that it linked to (`targets`) get new incoming links.
     fn repair(&mut self, points: &Points, sources: &[u32], targets: &[u32], level: usize) {
         sources.iter().for_each(|&source| self.bridge(points, source, targets, level));
         let mut around = [sources, targets].concat();

@@ -38,7 +38,9 @@ struct Node {
     upper: Box<[Level]>,
 }
 
-/// **Invariant:** `b` is among the targets of `a` if and only if `a` is among the sources of `b`, and at most once.
+/// The links of all nodes, on all levels.
+///
+/// **Invariant:** `b` is a target of `a` if and only if `a` is a source of `b`. Neither list contains duplicates.
 #[derive(Clone)]
 pub(super) struct Links {
     /// The maximum number of targets on an upper level. Level 0 has twice as many.
@@ -81,13 +83,13 @@ impl Links {
         self.nodes.put(node, Node { base: base_level(self.m), upper: Box::default() });
     }
 
-    /// Requires: the node is only on level 0.
+    /// Adds the node to levels 1 through `top_level`. Requires: the node is currently only on level 0.
     pub(super) fn raise_node(&mut self, node: u32, top_level: usize) {
         self.nodes[node].upper = (0..top_level).map(|_| Level::with_capacity(self.m, 0)).collect();
         self.grown_bytes += top_level * (size_of::<Level>() + self.m * size_of::<u32>());
     }
 
-    /// Requires: the node has no links.
+    /// Removes the node from all levels. Requires: the node has no links.
     pub(super) fn remove_node(&mut self, node: u32) {
         let Node { base, upper } = self.nodes.remove(node).expect("the node exists");
         let lists = base.heap_bytes() + upper.iter().map(Level::heap_bytes).sum::<usize>();
@@ -107,7 +109,7 @@ impl Links {
         &self.level(node, level).sources
     }
 
-    /// Requires: the link does not exist, and `from` has room for it.
+    /// Adds a directed link. Requires: the link does not exist, and `from` has room for it.
     pub(super) fn link(&mut self, from: u32, to: u32, level: usize) {
         debug_assert!(from != to && !self.targets(from, level).contains(&to));
         assert!(self.targets(from, level).len() < self.capacity(level));
@@ -119,7 +121,7 @@ impl Links {
         self.grown_bytes += growth * size_of::<u32>();
     }
 
-    /// Requires: the link exists.
+    /// Removes a directed link. Requires: the link exists.
     pub(super) fn unlink(&mut self, from: u32, to: u32, level: usize) {
         let remove = |node, list: &mut Vec<u32>| {
             list.swap_remove(list.iter().position(|&held| held == node).expect("the link exists"));

@@ -1,4 +1,4 @@
-//! Vectors: their distances, and the search for the nearest ones.
+//! Vector storage, distance metrics and nearest-neighbor search.
 
 mod space;
 mod links;

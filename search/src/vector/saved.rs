@@ -1,6 +1,8 @@
 //! The snapshot format for HNSW graphs. Nodes are identified by the hash of their vector, so the graph and the keys can
 //! be saved at different times.
 //!
+//! A graph is saved as a sequence of checksummed chunks, called parts:
+//!
 //! ```text
 //!  part   0 (1 byte) │ name of the graph (8) │ node … │ XXH3 of the bytes before (8)
 //!  node   number (4) │ XXH3 of the vector (8) │ count of levels (1) │ for each level: count (2), numbers of the targets (4 each)
@@ -12,7 +14,8 @@ use roaring::RoaringBitmap;
 use twox_hash::XxHash3_64;
 
 const VERSION: u8 = 0;
-/// The target size of a part. It is bounded because a server that skips a part must still read it into memory.
+/// The target size of a part. Parts are kept small because even a server that ignores them must read each one into
+/// memory.
 const PART_BYTES: usize = 256 << 10;
 /// A saved graph is discarded and rebuilt if more than `1 / GONE_ONE_IN` of its vectors no longer exist.
 const GONE_ONE_IN: usize = 4;

@@ -48,7 +48,7 @@ impl ElementType {
         }
     }
 
-    /// Appends the nearest value of this type.
+    /// Converts `number` to the nearest value of this element type, and appends its bytes to `out`.
     pub(crate) fn append(self, number: f64, out: &mut Vec<u8>) {
         match self {
             ElementType::Float32 => out.extend((number as f32).to_le_bytes()),
@@ -104,7 +104,7 @@ pub(crate) enum Metric {
     L2,
     /// One minus the inner product.
     InnerProduct,
-    /// One minus the cosine. A vector of zeros has the distance 1 from all vectors.
+    /// One minus the cosine similarity. The zero vector is at distance 1 from every vector.
     Cosine,
 }
 
@@ -124,8 +124,8 @@ impl Metric {
 #[derive(Clone, Debug)]
 pub(crate) struct Vector {
     pub bytes: SharedBytes,
-    /// The squared norm. The bytes may be shared with a hash value in the keyspace, so they cannot be normalized in
-    /// place.
+    /// The squared norm, cached for cosine distances. The vector cannot be normalized in place instead, because its
+    /// bytes may be shared with a hash value in the keyspace.
     square: f64,
 }
 
@@ -147,7 +147,7 @@ impl VectorSpace {
         self.dimensions * self.element.size()
     }
 
-    /// Returns `None` if the length is wrong, or a component is not finite.
+    /// Validates `bytes` as a vector in this space. Returns `None` if the length is wrong or a component is not finite.
     pub(crate) fn vector(&self, bytes: SharedBytes) -> Option<Vector> {
         if bytes.len() != self.vector_bytes() || !self.element.are_finite(&bytes) {
             return None;
@@ -159,10 +159,11 @@ impl VectorSpace {
         Some(Vector { square, bytes })
     }
 
-    /// Returns the distance, which is never NaN. Only FLOAT64 has double precision.
+    /// Returns the distance between `a` and `b`, which is never NaN. The result is rounded to single precision unless
+    /// the element type is FLOAT64.
     ///
-    /// Also prefetches `later`, a vector that will be needed soon. It does so incrementally, because a whole vector
-    /// exceeds the CPU's limit on outstanding loads.
+    /// Also prefetches `later`, a vector that will be needed soon. The prefetches are spread over the computation,
+    /// because fetching a whole vector at once would exceed the CPU's limit on outstanding loads.
     #[inline]
     pub(crate) fn distance(&self, a: &Vector, b: &Vector, later: Option<&SharedBytes>) -> f64 {
         let distance = match self.metric {
@@ -187,8 +188,9 @@ impl VectorSpace {
     }
 }
 
-/// Defines a function that sums the squared differences (`L2`) or the products of the components. It keeps several
-/// sums, which the compiler maps to vector registers. Their order is fixed, so all processors get the same result.
+/// Defines a function that sums the squared differences of the components if `L2` is true, and their products
+/// otherwise. It uses several accumulators, which the compiler maps to SIMD registers. The order of additions is fixed,
+/// so the result is the same on every CPU.
 macro_rules! sum {
     ($name:ident, $float:ty, $size:literal, $lanes:literal, $read:expr) => {
         #[multiversion(targets("x86_64+avx2"))]
@@ -222,7 +224,8 @@ sum!(sum_bf16, f32, 2, 32, read_bf16);
 sum!(sum_i8, f32, 1, 32, read_i8);
 sum!(sum_u8, f32, 1, 32, read_u8);
 
-/// Sums the lanes. Inlining this makes the compiler use narrow registers for the caller's main loop.
+/// Sums the lanes. Never inlined, because the compiler would then use narrower SIMD registers for the caller's main
+/// loop.
 #[inline(never)]
 fn total<T: Copy + std::ops::Add<Output = T>, const LANES: usize>(sums: &[T; LANES]) -> T {
     let mut four = [sums[0], sums[1], sums[2], sums[3]];

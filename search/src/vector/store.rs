@@ -16,7 +16,7 @@ use std::hash::BuildHasher;
 /// Identifies a distinct vector within its field.
 pub(crate) type VectorId = u32;
 
-/// The beam width (EF) that a range search uses to reach the range.
+/// The minimum beam width (EF) with which a range search looks for the first nodes inside its radius.
 const RANGE_WIDTH: usize = 64;
 
 /// The parameters of an HNSW field.
@@ -102,7 +102,8 @@ impl Vectors {
         self.orphans.len() as usize * (self.points.space.vector_bytes() + self.node_bytes())
     }
 
-    /// Removes one orphan from the graph, or else adds one vector. Returns false if there is nothing to do.
+    /// Applies one pending graph update: removes an orphan if there is one, and otherwise inserts an unlinked vector.
+    /// Returns false if no update is pending.
     pub(crate) fn update_graph(&mut self) -> bool {
         let Some((graph, _)) = &mut self.graph else { return false };
         if let Some(id) = self.orphans.min() {
@@ -165,7 +166,7 @@ impl Vectors {
         self.owned_bytes += copied_bytes(&vector);
         self.shared += usize::from(!vector.bytes.is_copy());
         if let Some(id) = equal {
-            // Switch to the new bytes. Otherwise, the index could keep the hash's old allocation alive.
+            // Switch to the new bytes, so that the index does not keep an overwritten hash value's allocation alive.
             let point = &mut self.points.slab[id];
             let replaced = std::mem::replace(&mut point.vector, vector);
             self.owned_bytes -= copied_bytes(&replaced);
@@ -214,8 +215,9 @@ impl Vectors {
     /// Returns the beam width for finding `k` neighbors, and the candidate count below which brute force is cheaper.
     /// Returns `None` if brute force is always cheaper.
     ///
-    /// An unfiltered search computes about `cost` distances. With `c` candidates out of `n`, it computes `cost · n /
-    /// c`.
+    /// An unfiltered graph search computes about `cost` distances. If only `c` of the `n` vectors are candidates, it
+    /// computes about `cost * n / c`, whereas brute force computes `c`. The break-even point is therefore `c =
+    /// sqrt(cost * n)`.
     pub(crate) fn graph_plan(&self, k: usize, ef_runtime: Option<usize>) -> Option<(usize, usize)> {
         let (_, hnsw) = self.graph.as_ref()?;
         let width = ef_runtime.unwrap_or(hnsw.ef_runtime).max(k);
@@ -224,7 +226,9 @@ impl Vectors {
         (cost < len).then(|| (width, cost.saturating_mul(len).isqrt()))
     }
 
-    /// Searches the graph for at least `width` accepted documents. Returns `None` if it does not find them within the budget.
+    /// Searches the graph for `width` vectors near `query`, and returns them along with all unlinked vectors. `filter`
+    /// holds a document predicate and a limit on distance computations. Returns `None` if the search exceeds that limit
+    /// or finds too few vectors.
     pub(crate) fn approximate(
         &self,
         query: &Vector,
@@ -280,7 +284,7 @@ impl Vectors {
         self.points.slab.iter().map(|(id, _)| id).collect()
     }
 
-    /// Visits the documents of each of the vectors, with its distance.
+    /// Calls `visit` for each vector in `ids`, passing its documents and its distance from `query`.
     pub(crate) fn measure(
         &self,
         query: &Vector,

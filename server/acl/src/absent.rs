@@ -10,10 +10,10 @@ const MODULES: &str = "json ft _ft search ts timeseries bf cf cms topk tdigest";
 
 const CATEGORIES: &str = "@array @timeseries @cuckoo @cms @topk @tdigest @pathhash";
 
-/// Other commands, with all their subcommands.
+/// Unsupported commands outside those modules. Listing a command also covers its subcommands.
 const COMMANDS: &str = "backup bless himport bitrangeintarray config|info";
 
-/// The name prefix of path hash commands.
+/// The name prefix of the commands in the `@pathhash` category.
 const PATH_HASHES: &[u8] = b"ph";
 
 /// Whether `name` is one of the unsupported commands or categories. A category name includes its `@`.

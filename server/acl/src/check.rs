@@ -19,7 +19,7 @@ impl<'a> Call<'a> {
         Call { command, argv, scope, keys: OnceCell::new() }
     }
 
-    /// Returns the keys that the command names. They are determined once for all selectors.
+    /// Returns the argument index and flags of each key in the command. The result is cached for use by all selectors.
     pub(crate) fn keys(&self) -> &[(usize, KeyFlags)] {
         let &Call { command, argv, .. } = self;
         self.keys.get_or_init(|| {
@@ -27,11 +27,11 @@ impl<'a> Call<'a> {
             let found = command.spec.each_key(argv, |at, flags| {
                 keys.push((at, command.spec.flags_of_call(argv, flags)));
             });
-            // With the KEYS option, MIGRATE's key argument is an empty placeholder.
+            // Skip the empty placeholder that MIGRATE takes as its key argument when the KEYS option is used.
             if keys.iter().any(|(_, flags)| flags.contains(KeyFlags::INCOMPLETE)) {
                 keys.retain(|&(at, _)| !argv.get(at).is_empty());
             }
-            // If the keys cannot be determined, the handler refuses the command.
+            // If the keys cannot be determined, check none. This is safe because the handler will reject the command.
             if found.is_err() { Vec::new() } else { keys }
         })
     }
@@ -50,7 +50,7 @@ pub fn refusal(user: &[u8], command: &Command, denied: DenialReason) -> Vec<u8> 
     }
 }
 
-/// Returns the text for ACL DRYRUN, which also names the key or channel.
+/// Returns the denial message for ACL DRYRUN. Unlike `refusal`, it names the denied key or channel.
 pub fn explain(user: &[u8], command: &Command, argv: Argv<'_>, denied: DenialReason) -> Vec<u8> {
     let (at, kind) = match denied {
         DenialReason::Database(at) => {

@@ -7,7 +7,7 @@ use protocol::Argv;
 use protocol::number::parse_i64;
 use std::collections::BTreeSet;
 
-/// The databases in which a command would run.
+/// The database context for a permission check: the client's selected database and the number of databases.
 #[derive(Clone, Copy, Debug)]
 pub struct DatabaseScope {
     pub selected: usize,
@@ -48,7 +48,8 @@ impl Databases {
         }
     }
 
-    /// Returns the rule for a file. `alldbs` is left out: it is the default, and only Valkey 9.1 could read it.
+    /// Returns the rule to write to an ACL or configuration file. `alldbs` is omitted: it is the default, and neither
+    /// Redis nor Valkey before 9.1 can parse it.
     pub(crate) fn saved_rule(&self) -> String {
         match self {
             Databases::All => String::new(),
@@ -57,7 +58,7 @@ impl Databases {
         }
     }
 
-    /// Checks all databases that a command uses.
+    /// Checks that every database used by the command is allowed.
     pub fn check(&self, spec: &Spec, argv: Argv<'_>, scope: DatabaseScope) -> Result<(), DenialReason> {
         let Databases::Only(allowed) = self else { return Ok(()) };
         let is_denied = |&at: &usize| {

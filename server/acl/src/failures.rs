@@ -12,7 +12,7 @@ use std::net::IpAddr;
 /// Number of failed logins that are answered without delay. This allows for typos, and for a client that retries until
 /// its configuration is corrected.
 const FREE_FAILURES: u32 = 10;
-/// The first delay. Each one after it is twice as long.
+/// The initial delay, which doubles with each further failure.
 const FIRST_DELAY_MS: u64 = 100;
 /// The lifetime of a generation of counts. After this time, the next failed login starts a new generation. An address
 /// without failures in two consecutive generations is forgotten.
@@ -39,7 +39,8 @@ impl LoginFailures {
     pub fn add(&self, address: IpAddr, now_ms: i64, max_ms: u64) -> u64 {
         let address = network(address);
         let mut tables = self.0.lock();
-        // Only a failed login rotates the tables, so after a long quiet period even `new` is out of date.
+        // Generations rotate only on a failed login, so after a long quiet period `new` has expired too and must be
+        // discarded.
         if now_ms - tables.began_ms > 2 * GENERATION_MS {
             tables.new.clear();
         }

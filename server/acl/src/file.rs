@@ -1,4 +1,4 @@
-//! Users and roles in files: the `user` and `role` lines of redis.conf, and the file that `aclfile` names.
+//! Loads and saves users and roles, either as `user` and `role` lines in redis.conf or in a separate `aclfile`.
 
 use crate::role::{self, PrincipalKind, Roles};
 use crate::{Acl, Hash, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
@@ -177,14 +177,16 @@ type Words = Vec<Vec<u8>>;
 /// A `user` or `role` line of redis.conf: its kind, name and rules.
 type Declaration<'a> = (PrincipalKind, &'a str, &'a [String]);
 
-/// Requires: the line begins with `user` or `role`, and a name.
+/// Splits a declaration into its kind, name and rules. Requires: the line starts with `user` or `role`, followed by a
+/// name.
 fn split_declaration(line: &[String]) -> Declaration<'_> {
     (PrincipalKind::of_keyword(line[0].as_bytes()).expect("user or role"), &line[1], &line[2..])
 }
 
-/// Returns the words of a line in the ACL file.
+/// Formats a user or role as a line for the ACL file, split into words.
 pub(crate) fn saved_words(subject: PrincipalKind, name: &[u8], rules: &Rules) -> Words {
-    // Inside a selector, quotes are interpreted, and a trailing parenthesis would close the selector.
+    // Quote rules that would be misread inside a parenthesized selector, where quotes are interpreted and a trailing
+    // `)` closes the selector.
     let saved = |rule: &Vec<u8>| quoted_if(has_quotes(rule) || rule.ends_with(b")"), rule);
     let parts = rules.parts(
         subject,
@@ -203,9 +205,9 @@ fn quoted_if(is_needed: bool, word: &[u8]) -> Vec<u8> {
     if is_needed { bytes_of(&quoted(&text_of(word), true)).into_owned() } else { word.to_vec() }
 }
 
-/// Whether a name appears to contain rules, separated by a no-break space instead of a normal one. The intended user
-/// would silently keep its initial rules. Lines written by the server, recognized by their `sanitize-payload` flag, are
-/// exempt.
+/// Whether a username appears to have rules attached to it by a no-break space, typed instead of a normal space.
+/// Accepting such a line would create a misnamed user and silently leave the intended user unchanged. Lines written by
+/// the server, recognized by their `sanitize-payload` flag, are exempt.
 fn name_contains_rules(name: &[u8], rules: &[&[u8]]) -> bool {
     text_of(name).contains(is_false_space)
         && !rules.iter().any(|rule| rule.ends_with(b"sanitize-payload"))
@@ -245,8 +247,8 @@ pub fn redacted_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
     merged.iter().map(|rule| shown_rule(rule).unwrap_or(REDACTED).to_vec()).collect()
 }
 
-/// Returns a rule for logs and errors; `None` if it is or may be a password. A rule with a syntax error may be a
-/// password without its `>`.
+/// Returns `rule` if it is safe to show in logs and errors, or `None` if it may contain a password. Rules with syntax
+/// errors are hidden too, because they may be passwords that lack the leading `>`.
 fn shown_rule(rule: &[u8]) -> Option<&[u8]> {
     let is_password =
         rule.first().is_some_and(|first| b"><#!".contains(first)) || text_of(rule).contains(is_false_space);
@@ -259,7 +261,7 @@ fn shown_text(rule: &[u8]) -> String {
     String::from_utf8_lossy(shown).into_owned()
 }
 
-/// Returns the first rule with an error for which `counts` is true.
+/// Returns the first invalid rule and its error, ignoring errors for which `counts` returns false.
 fn first_invalid(
     subject: PrincipalKind,
     rules: &[String],
@@ -283,8 +285,8 @@ pub fn check_line(line: &str) -> Result<(), String> {
     read_line(line.as_bytes(), false).map(drop).map_err(|error| format!("{subject}{error}"))
 }
 
-/// Whether the user described by an ACL LIST line can log in and replicate. Its roles are looked up in `all`. A line
-/// that cannot be parsed counts as allowed, because [`check_line`] reports it.
+/// Whether the user described by an ACL LIST line can log in and replicate. The user's roles are looked up in `all`,
+/// the complete list. Returns true if the line cannot be parsed, because [`check_line`] already reports that problem.
 pub fn may_replicate(line: &str, all: &[String]) -> bool {
     let parse = |line: &str| read_line(line.as_bytes(), false).ok().flatten();
     let Some((_, name, rules)) = parse(line) else { return true };
@@ -299,12 +301,14 @@ pub fn may_replicate(line: &str, all: &[String]) -> bool {
     can_log_in && (allows(rules.clone()) || roles.any(|(_, _, rules)| allows(rules)))
 }
 
-/// Parses a line of the file. The error is the text after the line number.
+/// Parses a line of the ACL file. Returns `None` for a blank line or a comment. Error messages are meant to be appended
+/// to `file:line`.
 fn read_line(line: &[u8], all_channels: bool) -> Result<Option<Line>, String> {
     if line.is_empty() || line.starts_with(b"#") {
         return Ok(None);
     }
-    // In Redis, only single spaces separate words: a password may contain a tab, and a name may be empty.
+    // Try two ways of splitting the line: on runs of spaces and tabs, and on single spaces as Redis does. The latter
+    // allows empty names and passwords that contain tabs.
     let as_in_redis = || read_words(&line.split(|&b| b == b' ').collect::<Vec<_>>(), all_channels);
     let words: Vec<&[u8]> = line.split(|b| b" \t".contains(b)).filter(|word| !word.is_empty()).collect();
     let read = match line.contains(&b'\t') {
@@ -343,7 +347,7 @@ fn parse_rules(subject: PrincipalKind, words: &[&[u8]], all_channels: bool) -> R
     for rule in &merged {
         let rule = rule.trim_ascii();
         subject.apply(&mut rules, rule, all_channels).map_err(|error| match error {
-            // The name of a command is not secret. Other rules may contain a password.
+            // Include the rule in the message only if it names a command. Other rules may contain a password.
             RuleError::UnknownCommand => {
                 format!(": Error in applying operation '{}': {error}", String::from_utf8_lossy(rule))
             }

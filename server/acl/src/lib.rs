@@ -9,8 +9,8 @@
 //! [`Selector`] does, and a [`Usage`], which enforces the user's resource limits.
 //!
 //! Each session caches whether its user is restricted, so the permission check is usually a single flag test. Rules
-//! change only under exclusive access, and `apply_to_sessions` then updates the flag in every session. A blocked
-//! client's command may be run by another thread, which checks the rules directly.
+//! change only while no other command is running, and `apply_to_sessions` then updates the flag in every session. A
+//! blocked client's command may be run by another thread, which checks the rules directly.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod absent;
@@ -77,7 +77,7 @@ pub struct Acl {
 }
 
 impl Acl {
-    /// Creates only the user `default`, with the password `requirepass`.
+    /// Creates a registry that contains only the `default` user, whose password is taken from `requirepass`.
     pub fn new(settings: &Settings) -> Acl {
         let default = Arc::new(User::new(DEFAULT, initial_default(settings)));
         let users = RwLock::new(BTreeMap::from([(DEFAULT.into(), default.clone())]));
@@ -115,7 +115,8 @@ impl Acl {
         self.lines_with(|_| true).collect()
     }
 
-    /// Returns the ACL DIGEST hash. It matches Valkey 9.2, whose lines lack the `sanitize-payload` flag.
+    /// Returns the ACL DIGEST hash. The `sanitize-payload` flag is left out so that the result matches Valkey 9.2,
+    /// which does not list that flag.
     pub fn digest(&self) -> Hash {
         Hash::of_all(self.lines_with(|part| part != b"sanitize-payload"))
     }
@@ -153,7 +154,7 @@ impl Acl {
         Ok((user, old))
     }
 
-    /// Returns the result of applying `rules` to the `old` ones of a user or role.
+    /// Applies `rules` to a copy of a user's or role's existing rules, `old`, and returns the result.
     fn changed(
         &self,
         subject: PrincipalKind,
@@ -180,7 +181,7 @@ impl Acl {
         self.users.write().remove(name)
     }
 
-    /// Sets the password of the user `default`, because `requirepass` has changed.
+    /// Updates the `default` user's password after `requirepass` has changed.
     pub fn require_password(&self, password: &str) {
         let mut rules = Rules::clone(&self.default.rules());
         rules.require_password(password);
@@ -209,8 +210,8 @@ impl Acl {
     }
 }
 
-/// Returns the rules for the `default` user when no line declares it. They honor `requirepass` even with an ACL file,
-/// whereas Redis ignores it in that case and requires no password.
+/// Returns the rules for the `default` user if it is not declared explicitly. These rules honor `requirepass` even if
+/// an ACL file is used. In that case, Redis ignores `requirepass` and requires no password.
 fn initial_default(settings: &Settings) -> Rules {
     let mut rules = Rules::of_default();
     rules.require_password(&settings.requirepass);
@@ -220,19 +221,19 @@ fn initial_default(settings: &Settings) -> Rules {
     rules
 }
 
-/// Returns the category with this name, without the `@`.
+/// Looks up a command category. `name` must not include the leading `@`.
 pub fn category(name: &[u8]) -> Option<command_table::Acl> {
     let mut all = command_table::Acl::all().iter_names();
     all.find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name)).map(|(_, category)| category)
 }
 
-/// Whether a text contains white space or NUL, which names and patterns must not contain.
+/// Whether `text` contains whitespace or NUL, which are not allowed in names and patterns.
 pub fn has_space_or_nul(text: &[u8]) -> bool {
     text.iter().any(|&b| b == 0 || b == 0x0b || b.is_ascii_whitespace())
 }
 
-/// Joins selectors that were split into several arguments. The error is the argument with a parenthesis that
-/// is never closed.
+/// Joins parenthesized selectors that were split across several arguments. If a parenthesis is never closed, returns
+/// the argument that opened it as the error.
 pub fn merge_selectors<'a>(args: &[&'a [u8]]) -> Result<Vec<Vec<u8>>, &'a [u8]> {
     let mut merged: Vec<Vec<u8>> = Vec::new();
     let mut open: Option<&[u8]> = None;

@@ -11,7 +11,7 @@ pub enum Resource {
     Ops,
     /// Bytes per second, received and sent.
     Bytes,
-    /// The memory of all connections, as `tot-mem` in CLIENT LIST.
+    /// The total memory usage of the user's connections in bytes, as reported by `tot-mem` in CLIENT LIST.
     Memory,
     Connections,
     /// IO thread time, as a percentage of one thread.
@@ -74,7 +74,7 @@ impl Limits {
         Ok(())
     }
 
-    /// Returns the rules that set these limits; none without limits.
+    /// Returns one `limit:…` rule for each limit that is set.
     pub fn rules(&self) -> impl Iterator<Item = String> {
         let set = Resource::ALL.into_iter().zip(self.0).filter(|(_, limit)| *limit > 0);
         set.map(|(resource, limit)| format!("limit:{resource}={}", resource.format(limit)))

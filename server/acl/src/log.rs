@@ -101,7 +101,7 @@ impl Log {
         show(count, &mut entries.iter().take(count));
     }
 
-    /// Returns how often access was denied for this reason.
+    /// Returns the total number of denials for this reason.
     pub fn count(&self, reason: Reason) -> u64 {
         self.counts[reason as usize].load(Ordering::Relaxed)
     }

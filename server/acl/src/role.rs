@@ -54,7 +54,7 @@ pub(crate) fn check_name(name: &[u8]) -> Result<(), &'static str> {
     }
 }
 
-/// Parses the list after `role=`. A name that is repeated counts once.
+/// Parses the comma-separated names after `role=`, dropping duplicates.
 pub(crate) fn parse_names(list: &[u8]) -> Result<Vec<Box<[u8]>>, RuleError> {
     let mut seen = BTreeSet::new();
     let names = list.split(|&byte| byte == b',').filter(|name| seen.insert(*name));
@@ -76,7 +76,7 @@ impl Acl {
         users
     }
 
-    /// As [`Acl::set`], for a role. Returns its users, each with its previous rules.
+    /// Like [`Acl::set`], but for a role. Returns the users that have the role, each with its previous rules.
     pub fn set_role(
         &self,
         name: &[u8],

@@ -9,7 +9,7 @@ use protocol::{Argv, glob};
 use std::collections::BTreeMap;
 
 bitflags::bitflags! {
-    /// The access to a key that a pattern allows.
+    /// The kinds of access that a key pattern grants.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     struct KeyPermissions: u8 {
         const READ = 1;
@@ -18,8 +18,8 @@ bitflags::bitflags! {
 }
 
 impl KeyPermissions {
-    /// Returns the access that a command needs, by the flags of a key spec. A command that only checks
-    /// whether a key exists needs no access, but the key must match a pattern.
+    /// Returns the permissions required by a key spec's flags. A command that only checks whether a key exists needs
+    /// neither `READ` nor `WRITE`, but the key must still match a pattern.
     fn needed(flags: KeyFlags) -> KeyPermissions {
         let mut permissions = KeyPermissions::empty();
         permissions.set(KeyPermissions::READ, flags.contains(KeyFlags::ACCESS));
@@ -46,10 +46,10 @@ struct KeyPattern {
 /// greatest by `Ord` is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DenialReason {
-    /// `None` if no argument names the database.
+    /// The command uses a database that is not allowed. The position is `None` if no argument names that database.
     Database(Option<usize>),
     Command,
-    /// The command can use any key.
+    /// The command needs access to all keys, which the selector does not grant.
     AllKeys,
     Key(usize),
     Channel(usize),
@@ -60,22 +60,23 @@ pub struct Selector {
     all_keys: bool,
     pub all_channels: bool,
     all_commands: bool,
-    /// The rules began with `+@all`: commands are allowed unless they are excluded.
+    /// Whether the command rules start with `+@all`, which allows every command that a later rule does not deny.
     starts_with_all: bool,
-    /// A bit for each [`Command::id`].
+    /// A bitmap of the allowed commands, indexed by [`Command::id`].
     commands: Box<[u64]>,
-    /// The first arguments with which a command is allowed or denied, regardless of `commands`.
+    /// Rules such as `+select|0`, as `(is_allowed, first_argument)` pairs keyed by command ID. These override
+    /// `commands`.
     first_args: BTreeMap<usize, Vec<(bool, Vec<u8>)>>,
     keys: Vec<KeyPattern>,
     pub channels: Vec<Box<[u8]>>,
     pub databases: Databases,
-    /// The rules for commands in their original order. `commands` contains their result.
+    /// The command rules as `(is_allowed, name)` pairs, in the order applied. `commands` holds their combined effect.
     command_rules: Vec<(bool, String)>,
 }
 
 impl Selector {
-    /// Creates a selector that allows nothing, except all databases, and channels according to
-    /// `acl-pubsub-default`.
+    /// Creates a selector that allows all databases, but no commands or keys. Channels are allowed if `all_channels` is
+    /// set, which reflects `acl-pubsub-default`.
     pub fn new(all_channels: bool) -> Selector {
         Selector {
             all_keys: false,
@@ -91,7 +92,7 @@ impl Selector {
         }
     }
 
-    /// Parses the rules in `(…)`, without the parentheses.
+    /// Parses a `(…)` selector. `rules` is the text between the parentheses.
     pub fn parse(rules: &[u8], all_channels: bool) -> Result<Selector, RuleError> {
         let mut selector = Selector::new(all_channels);
         let words = protocol::request::split_quoted(rules).ok_or(RuleError::Syntax)?;
@@ -171,7 +172,7 @@ impl Selector {
         Ok(())
     }
 
-    /// `+name`, `+container|subcommand`, or `+command|first-argument`.
+    /// Applies a `+command`, `+container|subcommand` or `+command|first-argument` rule. `name` excludes the `+`.
     fn allow(&mut self, name: &[u8]) -> Result<(), RuleError> {
         let Some(bar) = name.iter().rposition(|&b| b == b'|') else { return self.change_named(name, true) };
         let (first, second) = (&name[..bar], &name[bar + 1..]);
@@ -228,7 +229,7 @@ impl Selector {
         let replaces_opposite = self.command_rules.contains(&(!allow, rule.clone()));
         self.note_rule(&rule, allow);
         if replaces_opposite {
-            // The replaced rule may have covered more commands than this one.
+            // Reapply all rules, because the replaced rule may have covered more commands than the new rule does.
             return self.apply_command_rules_again();
         }
         for command in table().each() {
@@ -267,8 +268,8 @@ impl Selector {
         }
     }
 
-    /// Stores a rule for a command. It replaces the same rule, and rules for subcommands or first arguments
-    /// of this command.
+    /// Appends a rule to `command_rules`, removing earlier rules for the same name and for its subcommands or first
+    /// arguments.
     fn note_rule(&mut self, rule: &str, allow: bool) {
         let rule = rule.to_ascii_lowercase();
         let is_part = |known: &str| known.strip_prefix(&*rule).is_some_and(|rest| rest.starts_with('|'));
@@ -325,7 +326,7 @@ impl Selector {
         self.all_keys || self.readable_patterns().any(|pattern| pattern == b"*")
     }
 
-    /// Returns the patterns of the keys that can be read. There are none with `allkeys`.
+    /// Returns the key patterns that grant read access. With `allkeys`, no patterns are stored, so the result is empty.
     pub(crate) fn readable_patterns(&self) -> impl Iterator<Item = &[u8]> {
         self.keys
             .iter()
@@ -335,7 +336,7 @@ impl Selector {
 
     /// Whether all keys that begin with `prefix` are allowed. Only a pattern that ends in `*` can guarantee that.
     pub(crate) fn allows_prefix(&self, prefix: &[u8], flags: KeyFlags) -> bool {
-        // After `[` or a backslash, the `*` could be a literal.
+        // Ignore patterns that contain `[` or a backslash, because their trailing `*` could be a literal.
         let ends_with_star =
             |pattern: &[u8]| pattern.ends_with(b"*") && !pattern.iter().any(|byte| b"[\\".contains(byte));
         let covers =
@@ -347,12 +348,13 @@ impl Selector {
                 .any(|known| known.permissions.contains(KeyPermissions::needed(flags)) && covers(known))
     }
 
-    /// Whether a channel is allowed. A pattern is allowed only if the rules contain the same pattern.
+    /// Whether a channel is allowed. A PSUBSCRIBE pattern (`is_pattern`) is allowed only by `allchannels` or by a rule
+    /// with exactly the same pattern.
     pub(crate) fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.all_channels || is_channel_among(&self.channels, channel, is_pattern)
     }
 
-    /// Returns the rules for commands.
+    /// Formats the command rules, starting with `+@all` or `-@all`.
     pub fn describe_commands(&self) -> String {
         let mut text = if self.starts_with_all { "+@all".to_owned() } else { "-@all".to_owned() };
         for (allow, rule) in &self.command_rules {

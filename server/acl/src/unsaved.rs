@@ -15,7 +15,8 @@ impl Acl {
         self.entries().map(|(subject, name, rules)| ((subject, name), rules)).collect()
     }
 
-    /// Calls `write` with the values and the ACL lines for the configuration file. If it succeeds, they count as saved.
+    /// Calls `write` with the settings and ACL lines to store in the configuration file, and records them as saved if
+    /// it succeeds.
     pub fn rewrite_conf(
         &self,
         config: &Config,
@@ -36,7 +37,7 @@ impl Acl {
         Ok(())
     }
 
-    /// Returns the names of the users and roles that were created, changed or deleted, and not saved.
+    /// Returns the names of the users and roles whose creation, modification or deletion has not been saved.
     pub fn unsaved(&self) -> BTreeSet<Box<[u8]>> {
         let present = self.snapshot();
         let saved = self.saved.read();

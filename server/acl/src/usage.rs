@@ -1,10 +1,10 @@
-//! What each user consumes, and whether that is within its limits.
+//! Tracks each user's resource usage, and checks it against the user's limits.
 //!
 //! ```text
 //!  IO thread: commands, bytes, time ──spend──▶ Usage of the user ──▶ Budget per rate ──▶ how long to wait
 //! ```
 //!
-//! All IO threads share the `Usage` of a user. It survives changes of the user's rules, and ACL LOAD.
+//! A user's `Usage` is shared by all IO threads, and is preserved across rule changes and ACL LOAD.
 
 use crate::limits::{Limits, Resource};
 use std::sync::Arc;
@@ -15,11 +15,11 @@ const NANOS_PER_SECOND: i64 = 1_000_000_000;
 const NANOS_PER_PERCENT: u64 = NANOS_PER_SECOND as u64 / 100;
 /// The burst allowance: unused budget accumulates for at most this long.
 const BURST_NANOS: i64 = NANOS_PER_SECOND;
-/// A user waits at most this long, even if a single command has consumed more.
+/// The maximum time that a user is throttled, however far a command has exceeded the budget.
 const DEBT_MAX_NANOS: i64 = 60 * NANOS_PER_SECOND;
 
-/// A token bucket for one rate limit. It is stored as the time at which everything spent so far is paid off, so it
-/// needs no refill timer and threads can share it without a lock.
+/// A token bucket for one rate limit. Its only state is the time at which all tokens spent so far will have been
+/// earned, so it needs no refill timer and threads can share it without a lock.
 #[derive(Default)]
 struct RateBudget {
     earned_at_nanos: AtomicI64,
@@ -85,7 +85,7 @@ pub struct Usage {
     search_nanos: AtomicU64,
     pub connections: AtomicU64,
     pub memory_bytes: AtomicU64,
-    /// The number of connections that are currently delayed.
+    /// The number of connections that are currently delayed by a rate limit.
     pub delayed: AtomicU64,
     pub totals: Totals,
 }
@@ -97,7 +97,7 @@ pub struct Totals {
     pub in_bytes: AtomicU64,
     pub out_bytes: AtomicU64,
     pub nanos: AtomicU64,
-    /// How often a connection was delayed.
+    /// The number of times a connection was delayed by a rate limit.
     pub delays: AtomicU64,
     /// Logins refused because of the connection limit.
     pub refused: AtomicU64,
@@ -122,7 +122,8 @@ impl Usage {
         self.limit(Resource::Cpu) > 0
     }
 
-    /// Sets the limits. If they change, all budgets are full again, so that no client waits because of an old limit.
+    /// Sets the limits. If any limit changes, refills all budgets, so that no client keeps waiting because of an old
+    /// limit.
     pub(crate) fn set_limits(&self, limits: &Limits) {
         let mut is_changed = false;
         for resource in Resource::ALL {
@@ -169,8 +170,9 @@ impl Usage {
         }
     }
 
-    /// Charges a search's expected CPU time up front, and returns a function that corrects the charge to the actual
-    /// time. Otherwise, all of the user's connections could start a search whenever the budget is positive.
+    /// Charges a search's expected CPU time up front. Returns a closure that corrects the charge, given the actual time
+    /// in nanoseconds. If searches were charged only afterward, all of the user's connections could start one as soon
+    /// as any budget was available.
     pub fn begin_search(self: Arc<Self>, now_ms: fn() -> i64) -> impl FnOnce(u64) {
         let expected = self.search_nanos.load(Relaxed);
         self.correct_cpu(0, expected, now_ms);
@@ -242,7 +244,7 @@ impl UserConnectionGuard {
         Some(UserConnectionGuard { usage: usage.clone(), memory_bytes: 0 })
     }
 
-    /// Updates the memory of the connection.
+    /// Records the connection's current memory usage, and updates the user's total.
     pub fn set_memory(&mut self, bytes: u64) {
         if bytes != self.memory_bytes {
             // If usage decreased, the difference wraps around, and the wrapping addition still gives the right sum.

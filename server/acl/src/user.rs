@@ -42,7 +42,8 @@ impl User {
         self.rules.load().check(command, argv, scope)
     }
 
-    /// Whether the user is an administrator: it may run CONFIG SET, and so raise `maxclients`.
+    /// Whether the user counts as an administrator, meaning that it may run CONFIG SET and could therefore raise
+    /// `maxclients`.
     pub fn is_admin(&self) -> bool {
         self.may_run(b"config|set", &["CONFIG", "SET", "maxclients", "1"])
     }
@@ -72,19 +73,19 @@ impl Hash {
         Hash(Sha256::digest(password).into())
     }
 
-    /// Parses 64 hexadecimal digits with letters in lower case.
+    /// Parses 64 lowercase hexadecimal digits.
     fn parse(text: &[u8]) -> Result<Hash, RuleError> {
         let bytes = base16ct::lower::decode_vec(text).map_err(|_| RuleError::BadHash)?;
         bytes.try_into().map(Hash).map_err(|_| RuleError::BadHash)
     }
 
-    /// Returns one hash for a set of texts, whatever their order.
+    /// Returns an order-independent hash of a set of strings.
     pub(crate) fn of_all(texts: impl Iterator<Item = Vec<u8>>) -> Hash {
         let hashes = texts.map(|text| Hash::of(&text).0);
         Hash(hashes.fold([0; 32], |sum, hash| std::array::from_fn(|at| sum[at] ^ hash[at])))
     }
 
-    /// Returns enough of the hash to tell the passwords of one user apart.
+    /// Returns the first 32 bits of the hash, which are enough to distinguish one user's passwords.
     pub fn fingerprint(&self) -> u32 {
         u32::from_le_bytes(std::array::from_fn(|at| self.0[at]))
     }
@@ -93,7 +94,7 @@ impl Hash {
         base16ct::lower::encode_string(&self.0)
     }
 
-    /// Compares in constant time, which does not reveal the first difference.
+    /// Compares two hashes in constant time, so that timing does not reveal where they differ.
     fn is(&self, other: &Hash) -> bool {
         self.0.iter().zip(&other.0).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
     }
@@ -107,7 +108,7 @@ pub struct Rules {
     skips_sanitizing: bool,
     pub passwords: Vec<Hash>,
     pub limits: Limits,
-    /// The main selector, which every user has.
+    /// The root selector, which every user has.
     pub root: Selector,
     pub others: Vec<Selector>,
     pub role_names: Vec<Box<[u8]>>,
@@ -116,8 +117,8 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Returns the rules of a new user, which is off and has no permissions. `all_channels` is
-    /// `acl-pubsub-default`.
+    /// Returns the rules for a new user, which is disabled and has no permissions. `all_channels` is true if
+    /// `acl-pubsub-default` is `allchannels`.
     pub fn new(all_channels: bool) -> Rules {
         Rules {
             is_on: false,
@@ -150,7 +151,7 @@ impl Rules {
         self.selectors().any(Selector::is_unrestricted)
     }
 
-    /// Returns all selectors, the main one first, and those of the roles last.
+    /// Returns the root selector, then the user's other selectors, and then the selectors of its roles.
     pub fn selectors(&self) -> impl Iterator<Item = &Selector> {
         self.own_selectors().chain(self.roles.iter().flat_map(|role| role.own_selectors()))
     }
@@ -166,7 +167,8 @@ impl Rules {
         Ok(())
     }
 
-    /// Whether the user can log in with this password. Compares all passwords, so that the time is constant.
+    /// Whether the user can log in with this password. Checks every stored password, so that timing does not reveal
+    /// which one matched.
     pub(crate) fn accepts(&self, password: &Hash) -> bool {
         if !self.is_on {
             return false;
@@ -184,7 +186,7 @@ impl Rules {
         flags
     }
 
-    /// Applies one rule. `all_channels` is `acl-pubsub-default`.
+    /// Applies one rule. `all_channels` is true if `acl-pubsub-default` is `allchannels`.
     pub fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
         let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
         match rule {
@@ -240,7 +242,7 @@ impl Rules {
         Ok(())
     }
 
-    /// Sets the password of `requirepass`. If it is empty, no password is needed.
+    /// Replaces all passwords with the value of `requirepass`. An empty value means that no password is required.
     pub fn require_password(&mut self, password: &str) {
         self.set_no_password(password.is_empty());
         if !password.is_empty() {
@@ -248,8 +250,8 @@ impl Rules {
         }
     }
 
-    /// Checks whether one selector allows the whole command. Otherwise, returns the denial that came closest
-    /// to allowing it.
+    /// Checks that a single selector allows the command with all its arguments. If none does, returns the denial from
+    /// the selector that came closest to allowing it.
     pub fn check(&self, command: &Command, argv: Argv<'_>, scope: DatabaseScope) -> Result<(), DenialReason> {
         let call = Call::new(command, argv, scope);
         let mut denied = DenialReason::Database(None);
@@ -267,7 +269,7 @@ impl Rules {
         self.selectors().any(|s| s.reads_all_keys() || s.allows_key(key, KeyFlags::ACCESS))
     }
 
-    /// Whether one selector allows the command and allows reading all keys.
+    /// Whether a single selector both allows the command and grants read access to all keys.
     pub fn check_reading_all(&self, command: &Command, argv: Argv<'_>, scope: DatabaseScope) -> bool {
         self.allowing(&Call::new(command, argv, scope)).any(Selector::reads_all_keys)
     }

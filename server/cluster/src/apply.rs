@@ -14,15 +14,15 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use store::encode_syncslots;
 use threads::ExclusiveProof;
 
-/// Work that the bus thread delegates, because it needs exclusive access or is slow.
+/// Work that the cluster bus thread hands off because the work is slow or needs exclusive access.
 pub(crate) enum Decision {
-    /// A decision of the state machine about the dataset or the role.
+    /// A change to the dataset or the node's role, requested by the state machine.
     Action(Action),
-    /// Tells the state machine that writes are paused, and at which offset.
+    /// Tells the state machine that writes are paused, and at which replication offset.
     TellPaused,
-    /// Preserves the files loaded at startup, if this node has keys in these slots.
+    /// Preserves the RDB or AOF files loaded at startup if this node has keys in these slots.
     KeepFiles { slots: Vec<Slot>, was_postponed: bool },
-    /// On a replica: these slots have moved to another shard. Notifies the clients that depend on their keys.
+    /// On a replica, notifies the clients that depend on keys in these slots, which have moved to another shard.
     TellLeaving(Vec<Slot>),
 }
 
@@ -42,14 +42,14 @@ impl Decision {
 pub(crate) struct DecisionQueue {
     queue: Mutex<VecDeque<Decision>>,
     arrived: Condvar,
-    /// A command is about to call [`settle`].
+    /// Whether a command is about to call [`settle`], in which case the `cluster` thread need not be woken.
     will_be_settled: AtomicBool,
 }
 
 impl DecisionQueue {
     pub(crate) fn add(&self, decision: Decision) {
         let mut queue = self.queue.lock();
-        // Two routing changes in a row need one entry, because the routing table is read when the decision is applied.
+        // Coalesce consecutive routing changes: the routing table is not read until the decision is applied.
         let is_routing = |decision: &Decision| matches!(decision, Decision::Action(Action::RoutingChanged));
         if !(is_routing(&decision) && queue.back().is_some_and(is_routing)) {
             queue.push_back(decision);
@@ -66,7 +66,7 @@ impl DecisionQueue {
         queue[0].is_in_background()
     }
 
-    /// Whether all decisions that need exclusive access were applied.
+    /// Whether no queued decision needs exclusive access. Background decisions are ignored.
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.lock().iter().all(Decision::is_in_background)
     }
@@ -113,10 +113,11 @@ pub fn promise_to_settle(cluster: &Cluster) {
     cluster.decisions.will_be_settled.store(true, Relaxed);
 }
 
-/// Applies all decisions, for a command that runs with exclusive access.
+/// Applies the queued decisions on the calling thread, on behalf of a command that has exclusive access.
 ///
-/// In a transaction or script (`in_transaction`), earlier writes are not in the log yet. Reporting the pause offset and
-/// deleting slots are then left to the `cluster` thread.
+/// In a transaction or script (`in_transaction`), earlier writes are not in the replication log yet. Decisions that
+/// must come after those writes, such as reporting the pause offset or deleting slots, are therefore left to the
+/// `cluster` thread.
 pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transaction: bool) {
     cluster.finish_saves();
     cluster.decisions.will_be_settled.store(false, Relaxed);
@@ -182,7 +183,8 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
             let master =
                 Master { host: ip.as_str().to_owned(), port, node_id: Some(node.to_string()), own_node_id };
             cluster.replication.follow(exclusive, master, is_successor);
-            // Redirect blocked clients now, because the new master's stream must not wake a blocked write command.
+            // Redirect blocked clients now, so that writes replicated from the new master cannot wake a blocked write
+            // command.
             execute(cluster, exclusive, Decision::Action(Action::RoutingChanged));
         }
         Action::BecomeMaster | Action::ResumeAsMaster => {
@@ -195,7 +197,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
         }
         Action::FlushData => {
             cluster.data.empty(&proof.into());
-            // Without FLUSHALL in the log, a restart would bring the keys back, and the node would claim their slots.
+            // Log a FLUSHALL. Without it, a restart would restore the keys, and the node would claim their slots.
             cluster.data.log_own(&proof.into(), [(0, [&b"FLUSHALL"[..]])]);
             cluster.replication.replace_dump_soon();
             // A new replication ID keeps the nodes of the old shard from getting a partial resync.
@@ -206,13 +208,13 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
             cluster.decisions.add(Decision::TellPaused);
         }
         Action::ResumeWrites => cluster.data.holds().release(HoldOwner::Failover),
-        // `Cluster::perform` and the bus thread carry out the others.
+        // The remaining actions are handled by `Cluster::perform` and the bus thread.
         _ => {}
     }
 }
 
-/// Tells this shard's Valkey nodes that the previous master's imports have ended. Until they are told, they hide the
-/// imported keys.
+/// Tells this shard's Valkey nodes that the previous master's slot imports have ended. Valkey hides the imported keys
+/// until it receives this message.
 fn finish_valkey_imports(cluster: &Cluster) {
     for (name, slots) in cluster.data.imports().of_valkey() {
         // Skip imports that a Balas master began, because `Migrations::cron` starts a job that sends FINISH for them.
@@ -226,13 +228,14 @@ fn finish_valkey_imports(cluster: &Cluster) {
     }
 }
 
-/// Tells the state machine at which offset writes are paused. Requires: no transaction or script is running.
+/// Reports the replication offset at which writes are paused to the state machine. Requires: no transaction or script
+/// is running.
 fn tell_paused(_: ExclusiveProof<'_>, cluster: &Cluster) {
-    // If writes were resumed meanwhile, the state machine does not wait for this event any more.
+    // Do nothing if writes have since resumed: the state machine is no longer waiting for this event.
     if cluster.data.holds().has(HoldOwner::Failover) {
         if !cluster.data.is_replica() && cluster.replication.has_unasked_writes() {
-            // Log GETACK now, so that pending replies can be sent before the role changes, and no later GETACK moves
-            // the offset.
+            // Append REPLCONF GETACK to the replication log now. This lets replies that await replica acknowledgments
+            // be sent before the role changes, and keeps a later GETACK from advancing the offset.
             cluster.replication.request_acks();
             cluster.mailboxes.post_all(|| Mail::LogMoved);
         }

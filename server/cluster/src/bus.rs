@@ -1,4 +1,4 @@
-//! The bus thread: connects the state machine with sockets and a clock.
+//! The bus thread, which connects the cluster state machine to sockets and a clock.
 
 use crate::Cluster;
 use crate::frames::{BUFFER_BYTES, transfer};
@@ -26,16 +26,18 @@ use tokio::task::JoinHandle;
 
 /// The length of the listen backlog.
 const BACKLOG: i32 = 511;
-/// The interval of the timer, as in Redis.
+/// The interval between ticks of the state machine, the same as that of Redis' cluster cron.
 const TICK: Duration = Duration::from_millis(100);
-/// How often the state machine is called while it waits for the replication offset, or to announce slots.
+/// The interval at which the state machine is polled while it is waiting to reach a replication offset or to announce
+/// slots.
 const POLL: Duration = Duration::from_millis(2);
-/// The maximum number of nodes.conf saves per tick. Saves that something is waiting for are exempt.
+/// The maximum number of nodes.conf saves per tick. The limit does not apply while an action or a change to the set of
+/// in-sync replicas is waiting for a save.
 const SAVES_PER_TICK: u32 = 2;
 /// The maximum number of accepted connections that have not completed their handshake.
 const OPENING_MAX: usize = 256;
 
-/// The memory used by a link, excluding its unsent messages.
+/// The memory overhead of a link in bytes, excluding its unsent messages.
 pub(crate) const LINK_BYTES: usize = BUFFER_BYTES + size_of::<Link>();
 
 /// A request from the state machine to the bus thread.
@@ -53,7 +55,7 @@ enum LinkMessage {
         proof: LinkSecurity,
         ends: SocketAddrs,
     },
-    /// A trial handshake has shown that the peer has the same security settings as this node.
+    /// A probe (a trial handshake) has shown that the peer has the same security settings as this node.
     Probed(NodeId, LinkSecurity),
     Frame(ReceivedMessage),
     /// The link has closed. The event reports the reason to the state machine.
@@ -80,18 +82,20 @@ pub fn bind(cluster: &Cluster, settings: &Settings) -> io::Result<Vec<TcpListene
     os::bind_each(settings, cluster.bus_port, "cluster", BACKLOG)
 }
 
-/// Runs the bus thread. `hold` is called on every tick, blocks while the node is stalled, and returns whether it
-/// blocked.
+/// Runs the bus thread.
+///
+/// `hold` is called on every tick. It should block for as long as the node is stalled, and return `true` if it blocked.
 pub fn run(
     cluster: Arc<Cluster>,
     listeners: Vec<TcpListener>,
     hold: impl Fn() -> bool + Send + 'static,
 ) -> io::Result<()> {
-    // The bus thread must never wait for the gate (the IO threads' locks). Marking it as held makes the lock order
-    // check catch any attempt.
+    // The bus thread must never wait for the gate (the IO threads' locks). Pretend that this thread already holds the
+    // gate, so that the lock order check catches any attempt to acquire it.
     let _no_gate = HeldLock::new(Level::Gate);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    // The loop is spawned as a task, because tokio polls the sockets each time before it resumes the future of `block_on`.
+    // Run the loop as a spawned task. If it ran directly in `block_on`, tokio would poll the sockets before every
+    // wakeup.
     runtime.block_on(runtime.spawn(async move { Bus::new(&cluster)?.serve(listeners, hold).await }))?
 }
 
@@ -105,9 +109,9 @@ struct Bus<'s> {
     to_thread: mpsc::UnboundedSender<(LinkId, LinkMessage)>,
     accepted: u64,
     failed_addresses: Arc<FailedAddresses>,
-    /// The running lookups of host names, by name and bus port.
+    /// The DNS lookups in progress, by hostname and bus port.
     lookups: HashMap<(String, u16), JoinHandle<()>>,
-    /// The running or last save of nodes.conf.
+    /// The most recent background save of nodes.conf, which may still be running.
     saving: Option<JoinHandle<()>>,
     /// The number of saves started since the last tick.
     saves: u32,
@@ -141,7 +145,7 @@ impl<'s> Bus<'s> {
                 loop {
                     match listener.accept().await {
                         Ok((stream, _)) => _ = to_accepted.send(stream).await,
-                        // There are probably no free file descriptors. The peers try again.
+                        // Back off: the process has probably run out of file descriptors. The peers will retry.
                         Err(_) => tokio::time::sleep(TICK).await,
                     }
                 }
@@ -180,14 +184,15 @@ impl<'s> Bus<'s> {
         }
     }
 
-    /// Saves nodes.conf on a thread that may wait for the disk. Changes made meanwhile are saved afterwards.
+    /// Starts saving nodes.conf and the key file on a blocking thread, if either has changed. Does nothing if a save is
+    /// already running; a later save picks up the changes.
     fn save_conf(&mut self) {
         let is_saving = self.saving.as_ref().is_some_and(|save| !save.is_finished());
         if !is_saving && (self.cluster.is_save_due() || self.cluster.identities.is_changed()) {
             let cluster = self.cluster.clone();
             self.saves += 1;
             self.saving = Some(tokio::task::spawn_blocking(move || {
-                // After an error, the next tick tries again.
+                // Ignore errors: the next tick retries the save.
                 while cluster.save().is_ok() && cluster.is_save_awaited() {}
                 let _ = cluster.identities.save_changes();
             }));
@@ -215,7 +220,7 @@ impl<'s> Bus<'s> {
         if before > 0 && before > send_limit_bytes(&self.cluster.config, &self.cluster.data) {
             self.end(link, Event::LinkOverflowed { link });
         } else {
-            // Sending fails if the link's task has exited, but the task reports that itself.
+            // Ignore send errors: they mean that the link's task has exited, which the task reports itself.
             let _ = open.frames.send(QueuedMessage::new(message, size_of::<QueuedMessage>()));
         }
     }
@@ -270,8 +275,8 @@ impl<'s> Bus<'s> {
         }
     }
 
-    /// Whether a message comes from the node that it names as its sender. Links without authentication are trusted,
-    /// except if they name a node that has an authenticated link.
+    /// Whether the sender ID in a message can be trusted. On an authenticated link, it must be the peer's ID. On an
+    /// unauthenticated link, any ID is accepted unless that node has an authenticated link.
     fn is_from_its_sender(&self, link: LinkId, frame: &[u8]) -> bool {
         let Some(sender) = raw_sender(frame) else { return true };
         let proved = self.proved_links.get(&link).copied();
@@ -300,8 +305,8 @@ impl<'s> Bus<'s> {
         self.cluster.event(event);
     }
 
-    /// Closes the links that the security settings forbid, and starts the trial handshakes that check whether peers
-    /// have the new settings.
+    /// Closes the links that the security settings forbid, and starts any probes (trial handshakes) that are due, to
+    /// check whether peers have the new settings.
     fn renew_links(&mut self) {
         let due = self.cluster.renewal.lock().tick(clock::steady_ms());
         self.close_all(due.close, "the security settings no longer allow them");
@@ -312,7 +317,7 @@ impl<'s> Bus<'s> {
                 if let Ok(opened) = security.connect(address.ip().into(), address.port()).await
                     && let Some(peer) = &opened.peer
                 {
-                    // Fails only if the process is ending.
+                    // Ignore send errors: they only occur when the process is exiting.
                     let _ = to_thread.send((link, LinkMessage::Probed(peer.node, opened.proof())));
                 }
             });
@@ -334,7 +339,8 @@ impl<'s> Bus<'s> {
         }
     }
 
-    /// DEBUG DROP-CLUSTER-PACKET-FILTER: ignores messages of one type, or all.
+    /// Whether DEBUG DROP-CLUSTER-PACKET-FILTER discards this message. The filter is a message type, or -2 for all
+    /// types.
     fn is_dropped(&self, frame: &[u8]) -> bool {
         let dropped = *self.cluster.config.switches.dropped_bus_messages.lock();
         dropped.is_some_and(|kind| kind == -2 || raw_type(frame).map(i32::from) == Some(kind))
@@ -358,7 +364,7 @@ impl<'s> Bus<'s> {
         });
     }
 
-    /// Looks up a host name on another thread, unless the last lookup is still running.
+    /// Resolves a hostname in the background, unless a lookup for the same name and port is still running.
     fn resolve(&mut self, host: String, bus_port: u16) {
         self.lookups.retain(|_, lookup| !lookup.is_finished());
         let cluster = self.cluster.clone();
@@ -406,7 +412,7 @@ impl<'s> Bus<'s> {
         // closes.
         let open = Box::pin(open);
         let task = tokio::spawn(async move {
-            // Sending fails only if the process is ending.
+            // Ignore send errors: they only occur when the process is exiting.
             let send = |message| drop(to_thread.send((link, message)));
             let end = |event| send(LinkMessage::Ended(event));
             let Ok(opened) = open.await else { return end(Event::LinkDown { link }) };

@@ -26,7 +26,8 @@ pub(crate) struct ConfFile {
     pub path: PathBuf,
     /// The configured file name.
     name: String,
-    /// The serial number of the newest fsynced draft. This lock is held during a save, and is taken before `held`.
+    /// The serial number of the newest fsynced `ConfDraft`. This mutex stays locked throughout a save, and must be
+    /// locked before `held`.
     synced: Mutex<u64>,
     /// The current file. This mutex is not held during an fsync, so that `write` does not wait for the disk.
     held: Mutex<LockedFile>,
@@ -34,23 +35,25 @@ pub(crate) struct ConfFile {
     is_read_only: bool,
 }
 
-/// The locked file, and the serial of the draft that it contains.
+/// The locked file, and the serial number of the draft that it contains.
 struct LockedFile {
     _locked: Option<Flock<File>>,
     serial: u64,
     is_synced: bool,
 }
 
-/// A version of nodes.conf. A greater serial means a newer version.
+/// A version of the contents of nodes.conf. A higher serial number means a newer version.
 pub(crate) struct ConfDraft {
     pub serial: u64,
     pub text: String,
-    /// See [`Machine::set_changes`](cluster_bus::Machine::set_changes).
+    /// The number of changes to the set of in-sync replicas that this version includes. See
+    /// [`Machine::set_changes`](cluster_bus::Machine::set_changes).
     pub set_changes: u64,
 }
 
 impl ConfFile {
-    /// Locks the file, and creates it if necessary. Also returns its decoded contents. The error explains the reason.
+    /// Opens and locks the file, creating it if necessary, and returns it with its decoded contents. Error messages are
+    /// suitable for showing to the user.
     pub(crate) fn open(dir: &Path, name: &str, is_read_only: bool) -> io::Result<(ConfFile, Vec<u8>)> {
         let path = dir.join(name);
         let has_existed = path.exists();
@@ -80,8 +83,8 @@ impl ConfFile {
         Ok((ConfFile { path, name: name.to_owned(), synced: Mutex::new(0), held, is_read_only }, bytes))
     }
 
-    /// Replaces the file with a draft, unless the file is newer. It is replaced atomically, so a crash leaves
-    /// either the old or the new version. Errors have the same text as in Redis.
+    /// Atomically replaces the file with `draft` and fsyncs it, so a crash leaves either the old or the new version. A
+    /// newer version is never overwritten. Error messages match Redis'.
     pub(crate) fn save(&self, draft: &ConfDraft) -> io::Result<()> {
         let mut synced = self.synced.lock();
         if *synced > draft.serial || self.is_read_only {
@@ -108,7 +111,7 @@ impl ConfFile {
     /// Like [`ConfFile::save`], but without fsync. The draft survives a process crash, but not necessarily a power
     /// failure.
     ///
-    /// Requires: a save has succeeded.
+    /// Requires: an earlier call to `save` has succeeded.
     pub(crate) fn write(&self, draft: &ConfDraft) -> io::Result<()> {
         let mut held = self.held.lock();
         if held.serial > draft.serial || self.is_read_only {
@@ -123,7 +126,7 @@ impl ConfFile {
         Ok(())
     }
 
-    /// Writes a draft to a temporary file, and locks it.
+    /// Writes a draft to a new, locked temporary file.
     fn prepare(&self, draft: &ConfDraft, extension: &str) -> io::Result<(TemporaryFile, Flock<File>)> {
         const OPEN: &str = "Could not open temp cluster config file";
         let path = self.path.with_extension(format!("{extension}-{}", std::process::id()));

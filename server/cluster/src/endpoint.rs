@@ -7,8 +7,8 @@ use config::{Endpoint, Settings};
 use protocol::{ReplyError, Slot};
 use session::{Session, SessionFlags, Waiter};
 
-/// Returns an error if a blocked client cannot wait on this node any more. Blocked clients wait for a write,
-/// so they cannot wait while the cluster is down, even if reads are allowed.
+/// Returns the error to unblock a client with, if it can no longer wait on this node. Blocked clients wait for a write,
+/// so they are unblocked when the cluster is down, even if reads are still allowed.
 pub(crate) fn refusal_of_waiter(
     routing: &Routing,
     settings: &Settings,
@@ -39,7 +39,7 @@ pub fn endpoint<'n>(preferred: Endpoint, ip: &'n str, hostname: &'n str) -> Opti
     }
 }
 
-/// Returns how a client is connected.
+/// Returns the connection properties that determine which node addresses a client is given.
 pub fn client_kind(session: &Session) -> ClientKind {
     ClientKind {
         uses_tls: session.is(SessionFlags::TLS),

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 impl Cluster {
     /// Returns the replication state, which elections depend on.
     pub(crate) fn facts(&self) -> ReplicationStatus {
-        // Read this first, because the other values are valid only after startup.
+        // Read `is_starting` first, because the values below are valid only once startup has finished.
         let is_starting = self.is_starting.load(Ordering::Acquire);
         let replication = &self.replication;
         let standing = replication.standing();

@@ -1,7 +1,8 @@
-//! Keys in the slots of other masters, which a node finds at startup or when it is promoted.
+//! Handles *foreign keys*: keys that a node finds, at startup or on promotion, in slots that other masters own.
 //!
-//! Such keys come from files that are older than a slot migration, or from the wrong files. If they stayed, a repair or a
-//! later migration would bring deleted keys back. The state machine decides when they are deleted.
+//! Such keys come from loading data files that predate a slot migration, or from loading the wrong files. If they were
+//! kept, a cluster repair or a later migration would resurrect deleted keys. The state machine decides when to delete
+//! them.
 
 use crate::Cluster;
 use crate::apply::Decision;
@@ -35,8 +36,8 @@ impl Cluster {
         self.report_keys("replicated", Machine::account_for_inherited_keys);
     }
 
-    /// Passes the non-empty slots to `report`, which returns the ones that other masters own. `origin` says in the log
-    /// message where the keys came from.
+    /// Passes the non-empty slots to `report`, which returns those that other masters own, and logs a warning if there
+    /// are any. `origin` describes the keys in that warning: "loaded" or "replicated".
     fn report_keys(&self, origin: &str, report: fn(&mut Machine, &mut Cx<'_>, &[Slot]) -> Vec<Slot>) {
         let mut held = Vec::from_iter(Slot::all().filter(|&slot| self.data.keys_in_slot(slot) > 0));
         let foreign = self.with(|machine, cx| {
@@ -55,8 +56,9 @@ impl Cluster {
         }
     }
 
-    /// Preserves the data files, if necessary, before the keys of lost slots are deleted. The files are preserved only
-    /// once for all foreign keys found at a startup or promotion, although the slots' owners confirm one by one.
+    /// Preserves the data files, if necessary, before deleting the keys in slots that this node no longer owns. One set
+    /// of files covers all foreign keys found at a startup or promotion, even though the keys are deleted in stages, as
+    /// each master confirms that it owns its slots.
     pub(crate) fn keep_files(&self, proof: ExclusiveProof<'_>, was_postponed: bool) {
         if self.must_keep_files.swap(false, Relaxed) {
             self.replication.keep_files_with_foreign_keys(proof);

@@ -26,7 +26,7 @@ const USUAL_BUFFER_BYTES: usize = 4 * READ_BYTES;
 /// The maximum size of one write.
 const WRITE_BYTES: usize = 32 * 1024;
 
-/// Sends the messages of `to_send`, and calls `receive` with each message that arrives, until the link ends.
+/// Sends the messages from `to_send` and calls `receive` with each incoming message, until the link closes.
 pub(crate) async fn transfer(
     opened: EstablishedLink,
     to_send: UnboundedReceiver<QueuedMessage>,
@@ -55,7 +55,7 @@ async fn receive_all(
     first: &[u8],
     mut receive: impl FnMut(ReceivedMessage),
 ) -> io::Result<()> {
-    // Encrypted messages have a length prefix, which would need its own system call without this buffer.
+    // Buffer reads on encrypted links, so that reading each length prefix does not cost an extra system call.
     let mut reader = BufReader::with_capacity(if cipher.is_some() { BUFFER_BYTES } else { 1 }, reader);
     let mut deframer = Deframer::new(FRAME_BYTES_MAX);
     deframer.push(first);
@@ -70,7 +70,7 @@ async fn receive_all(
         while let Some(frame) = deframer.next_frame().map_err(io::Error::other)? {
             receive(window.admit(frame).await);
         }
-        // The buffer is trimmed, because a node has two links to each other node, and most of the time they are idle.
+        // Release unused buffer capacity: there are two links per peer, and they are idle most of the time.
         let capacity = deframer.trim(0);
         _large_buffer = (capacity > USUAL_BUFFER_BYTES).then(|| BUS.charge_blocks([capacity]));
     }
@@ -115,7 +115,7 @@ async fn send_all(
             next = to_send.try_recv().ok();
         }
         write(&mut writer, cipher, &mut pieces, &batch).await?;
-        // TLS buffers the end of a message until the flush.
+        // Flush, because TLS may still be buffering the end of the last message.
         writer.flush().await?;
         unsent.sent(batched_bytes);
     }

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The bytes that introduce this handshake. Redis connections start with `RCmb` instead.
+/// The magic bytes sent before the handshake. Redis bus connections start with `RCmb` instead.
 pub(crate) const GREETING: &[u8; 8] = b"BALASBUS";
 
 const PATTERN: &str = "Noise_XXpsk0_25519_ChaChaPoly_SHA256";
@@ -42,7 +42,7 @@ const TAG_BYTES: usize = 16;
 
 type Key = [u8; KEY_BYTES];
 
-/// The key that all nodes with the same `cluster-secret` share.
+/// The Noise pre-shared key, derived from `cluster-secret`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Secret(Key);
 
@@ -72,7 +72,7 @@ pub(crate) enum HandshakeError {
 pub(crate) struct Identities {
     path: PathBuf,
     keys: Mutex<Keys>,
-    /// Locked during a save.
+    /// Serializes saves of the key file.
     saving: Mutex<()>,
 }
 
@@ -102,17 +102,18 @@ impl Identities {
         Ok(Identities { path, keys: Mutex::new(keys), saving: Mutex::default() })
     }
 
-    /// Returns the node ID that belongs to this node's key.
+    /// Returns the node ID derived from this node's public key.
     pub(crate) fn own_id(&self) -> NodeId {
         id_of(&self.keys.lock().public)
     }
 
-    /// Whether there are keys that are not in the file.
+    /// Whether the key file needs to be saved.
     pub(crate) fn is_changed(&self) -> bool {
         self.keys.lock().is_changed
     }
 
-    /// Saves this node's key before a handshake. Other nodes remember the key, and would refuse a new one after a crash.
+    /// Saves this node's key pair if it is not on disk yet. Call this before a handshake: peers remember the public
+    /// key, and would reject a new one generated after a crash.
     pub(crate) async fn save_own_key(self: &Arc<Self>) {
         if !self.keys.lock().has_file {
             self.keys.lock().is_changed = true;
@@ -149,7 +150,8 @@ impl Identities {
         keys.is_changed |= keys.others.remove(id).is_some();
     }
 
-    /// Checks that a node ID belongs to a public key.
+    /// Checks a peer's public key against the one on record for `id`. The key is accepted and recorded if there is none
+    /// on record, or if `id` is derived from it.
     fn check(&self, id: NodeId, key: &Key) -> Result<(), HandshakeError> {
         let mut keys = self.keys.lock();
         match keys.others.get(&id) {
@@ -194,7 +196,7 @@ fn parse(text: &str) -> Option<Keys> {
     Some(Keys { private, public, others: others.collect::<Option<_>>()?, is_changed: false, has_file: true })
 }
 
-/// An authenticated connection: the ID of the node at its other end, and the keys for the messages.
+/// The result of a successful handshake: the peer's verified node ID and the session keys.
 pub(crate) struct AuthenticatedPeer {
     pub node: NodeId,
     /// The secret that both nodes know.
@@ -202,7 +204,7 @@ pub(crate) struct AuthenticatedPeer {
     pub cipher: StatelessTransportState,
 }
 
-/// Performs the handshake of the connecting node, after [`GREETING`].
+/// Performs the connecting side of the handshake, after [`GREETING`] has been sent.
 pub(crate) async fn connect(
     identities: &Identities,
     secret: Secret,
@@ -218,7 +220,7 @@ pub(crate) async fn connect(
     Ok(AuthenticatedPeer { node, secret, cipher: noise.into_stateless_transport_mode()? })
 }
 
-/// Performs the handshake of the accepting node, after [`GREETING`]. The other node must know one of the secrets.
+/// Performs the accepting side of the handshake, after [`GREETING`] has been read. The peer must know one of `secrets`.
 pub(crate) async fn accept(
     identities: &Identities,
     secrets: &[Secret],

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use store::{CommitStatus, Publication};
 
 impl Cluster {
-    /// Updates which replicas the server waits for, and how long it may serve. Must run before the change is announced
-    /// on the bus.
+    /// Copies the state machine's rules to the server: which replicas must acknowledge a write, and until when this
+    /// node may serve keys. Must run before a change to these rules is announced on the bus.
     pub(crate) fn follow_commit_rule(&self, core: &mut MachineState) {
         let MachineState { machine, rule, .. } = core;
         self.is_synchronous.store(machine.is_synchronous(), Relaxed);
@@ -27,7 +27,7 @@ impl Cluster {
             .defer(HoldOwner::Members, if must_wait { i64::MIN } else { machine.serves_until_ms() });
     }
 
-    /// On a synchronous master: has the state machine review which replicas are in sync.
+    /// Asks the state machine to reevaluate which replicas are in sync. Used on masters with synchronous replication.
     pub fn review_replicas(&self, is_busy: bool) {
         self.with(|machine, cx| {
             let (round, acked) = self.replication.round(is_busy);
@@ -36,7 +36,7 @@ impl Cluster {
         });
     }
 
-    /// Whether the shard of this node is synchronous.
+    /// Whether this node's shard uses synchronous replication.
     pub fn is_synchronous(&self) -> bool {
         self.is_synchronous.load(Relaxed)
     }

@@ -12,8 +12,8 @@
 //!                                     before they reply
 //! ```
 //!
-//! **Invariant:** the bus thread never waits for the gate (the IO threads' locks). A slow command delays applying the
-//! state machine's decisions on this node, but not its messages to other nodes.
+//! **Invariant:** the bus thread never waits for the gate (the IO threads' locks). A slow command can therefore delay
+//! applying the state machine's decisions on this node, but cannot delay messages to other nodes.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod conf_file;
@@ -84,35 +84,36 @@ pub struct Cluster {
     replication: Arc<Replication>,
     core: ComponentMutex<MachineState>,
     routing: ArcSwap<Routing>,
-    /// Actions that concern sockets, for the bus thread.
+    /// Sends socket-related actions to the bus thread.
     to_bus: tokio_mpsc::UnboundedSender<BusRequest>,
     bus_end: Mutex<Option<tokio_mpsc::UnboundedReceiver<BusRequest>>>,
     links: LinkStates,
     identities: Arc<Identities>,
     renewal: Mutex<LinkRenewal>,
-    /// Decisions that concern the dataset or the role.
+    /// The state machine's decisions about the dataset or this node's role, queued until they are applied.
     decisions: DecisionQueue,
     conf: ConfFile,
     /// Pub/Sub messages that are waiting for their writes to be committed.
     held_messages: Mutex<VecDeque<(Ticket, Publication)>>,
-    /// The port of the bus. CONFIG SET port does not change it.
+    /// The bus port, fixed at startup. `CONFIG SET port` does not change it.
     bus_port: u16,
     /// The server is still loading its files at startup.
     is_starting: AtomicBool,
-    /// Keys of other masters were found at startup or promotion, and the files have not been preserved since.
+    /// Whether the data files must still be preserved, because keys in other masters' slots were found at startup or on
+    /// promotion.
     must_keep_files: AtomicBool,
     has_transfers: AtomicBool,
     is_synchronous: AtomicBool,
 }
 
-/// The state machine, and the state that shares its lock.
+/// The state machine, and other state protected by the same lock.
 struct MachineState {
     machine: Machine,
     rng: fastrand::Rng,
     saves: SaveState,
     compactor: HeaderDeduplicator,
-    /// The rule most recently passed to the server for which replicas must acknowledge a write before its reply is
-    /// sent.
+    /// The commit rule most recently passed to the server. It names the replicas that must acknowledge a write before
+    /// the client gets its reply.
     rule: Option<cluster_bus::CommitRule>,
 }
 
@@ -190,7 +191,7 @@ impl Cluster {
         self.routing.load_full()
     }
 
-    /// Whether the shard has atomic migrations. Does not wait for the state machine.
+    /// Whether this shard has any atomic slot migrations. Does not lock the state machine.
     pub fn has_transfers(&self) -> bool {
         self.has_transfers.load(Ordering::Relaxed)
     }
@@ -216,8 +217,8 @@ impl Cluster {
         (self.links.count() * bus::LINK_BYTES) as u64 + BUS.bytes()
     }
 
-    /// Suspends the cluster bus while `f` runs, for DEBUG SLEEP. In a synchronous shard, the bus keeps running, as
-    /// during any slow command.
+    /// Suspends the cluster bus while `f` runs, for DEBUG SLEEP. With synchronous replication, the bus keeps running
+    /// instead, as it does during any other slow command.
     pub fn suspend_bus_during(&self, f: impl FnOnce()) {
         let _core = (!self.is_synchronous()).then(|| self.core.lock());
         f();
@@ -228,7 +229,7 @@ impl Cluster {
         f(&self.core.lock().machine)
     }
 
-    /// Calls the state machine and performs its actions.
+    /// Calls `f` with mutable access to the state machine, then dispatches the resulting actions.
     pub fn with<R>(&self, f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R) -> R {
         let mut core = self.core.lock();
         let result = self.call(&mut core, f);
@@ -256,7 +257,7 @@ impl Cluster {
         self.with(|machine, cx| machine.step(cx, event));
     }
 
-    /// Whether all decisions about roles and routing were applied.
+    /// Whether all of the state machine's role and routing decisions have been applied.
     pub fn is_settled(&self) -> bool {
         !self.core.lock().saves.is_awaited() && self.decisions.is_empty()
     }
@@ -264,7 +265,8 @@ impl Cluster {
     /// Publishes the routing table of the state machine.
     pub(crate) fn refresh_routing(&self, proof: ExclusiveProof<'_>) {
         let table = self.core.lock().machine.routing();
-        // While the cluster is down, writes fail instead of waiting.
+        // Make writes wait for the lease (this master's time-limited permission to write) only while the cluster is up.
+        // While it is down, they should fail instead.
         self.data.holds().set_writes_held(HoldOwner::Lease, table.needs_lease && table.state_ok);
         if table.myself().is_master && table.state_ok {
             self.replication.note_serving(proof);
@@ -312,7 +314,8 @@ impl Cluster {
         }
     }
 
-    /// Logs an action, or passes it to the thread that performs it. Sending to the bus fails only if the process is ending.
+    /// Writes a `Log` action to the log, and passes any other action to the thread that performs it. Errors from
+    /// sending to the bus thread are ignored, because they only occur when the process is exiting.
     fn carry_out(
         &self,
         core: &mut MachineState,
@@ -342,7 +345,7 @@ impl Cluster {
                 self.decisions.add(Decision::KeepFiles { slots: slots.clone(), was_postponed });
                 self.decisions.add(Decision::Action(action));
             }
-            // `DeliverPublish` does not get here, because the bus thread has taken it out of the actions.
+            // `DeliverPublish` never reaches this arm, because `Bus::receive` removes it from the action list first.
             other => self.decisions.add(Decision::Action(other)),
         }
     }

@@ -1,4 +1,4 @@
-//! The unsent messages of each link, for CLUSTER LINKS and INFO.
+//! Tracks the number of unsent bytes on each link, for CLUSTER LINKS and INFO.
 
 use cluster_bus::LinkId;
 use parking_lot::Mutex;
@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The size of the unsent messages of one link. A message counts from the decision to send it until the socket has
-/// accepted it.
+/// The total size of one link's unsent messages. A message is counted from when it is queued until it has been written
+/// to the socket.
 #[derive(Default)]
 pub(crate) struct UnsentBytes(AtomicUsize);
 
@@ -16,7 +16,7 @@ impl UnsentBytes {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Subtracts bytes that the socket has accepted.
+    /// Subtracts bytes that have been written to the socket.
     pub(crate) fn sent(&self, bytes: usize) {
         self.0.fetch_sub(bytes, Ordering::Relaxed);
     }
@@ -26,7 +26,7 @@ impl UnsentBytes {
 pub(crate) struct LinkStates(Mutex<HashMap<LinkId, Arc<UnsentBytes>>>);
 
 impl LinkStates {
-    /// Returns the counter of a link, which may not be open yet.
+    /// Returns a link's counter, creating it if necessary. The link need not be open yet.
     pub(crate) fn unsent(&self, link: LinkId) -> Arc<UnsentBytes> {
         self.0.lock().entry(link).or_default().clone()
     }

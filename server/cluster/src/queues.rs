@@ -14,7 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The maximum total size of a link's received but unprocessed messages.
 const RECEIVED_BYTES_MAX: usize = 256 << 10;
-/// The largest message that shares its header with others. For longer ones, the copy costs more than it saves.
+/// The maximum size of a message whose header is deduplicated. Deduplication copies the rest of the message, which
+/// costs more than it saves for larger messages.
 const COMPACTED_BYTES_MAX: usize = 64 << 10;
 /// The size of an `Arc`'s reference counts.
 const ARC_BYTES: usize = 2 * size_of::<usize>();
@@ -60,7 +61,8 @@ impl OutgoingMessage {
     }
 }
 
-/// Turns frames into [`OutgoingMessage`] messages, which share their headers where they can.
+/// Turns each frame into an [`OutgoingMessage`]. Consecutive Pub/Sub messages share one copy of their common header
+/// bytes.
 #[derive(Default)]
 pub(crate) struct HeaderDeduplicator {
     last_header: Weak<SharedHeader>,
@@ -93,19 +95,19 @@ pub(crate) struct QueuedMessage {
 impl QueuedMessage {
     /// Wraps a message, and accounts for the `place_bytes` that its queue entry occupies.
     pub(crate) fn new(message: Arc<OutgoingMessage>, place_bytes: usize) -> QueuedMessage {
-        // The channel's bookkeeping adds about one byte per element.
+        // Charge one extra byte, the channel's approximate overhead per element.
         QueuedMessage { message, _place: BUS.charge(place_bytes + 1) }
     }
 }
 
-/// A message that waits for the state machine.
+/// A received message that the state machine has not processed yet.
 pub(crate) struct ReceivedMessage {
     pub frame: Box<[u8]>,
     _room: OwnedSemaphorePermit,
     _memory: MemoryCharge,
 }
 
-/// Limits the total size of one link's [`ReceivedMessage`] messages.
+/// Limits the total size of one link's received but unprocessed messages.
 pub(crate) struct ReceiveWindow(Arc<Semaphore>);
 
 impl Default for ReceiveWindow {
@@ -115,7 +117,7 @@ impl Default for ReceiveWindow {
 }
 
 impl ReceiveWindow {
-    /// Waits until there is room for a message.
+    /// Waits until the window has room for `frame`, and returns a copy that occupies that room until it is dropped.
     pub(crate) async fn admit(&self, frame: &[u8]) -> ReceivedMessage {
         let bytes = (frame.len() + size_of::<ReceivedMessage>()).min(RECEIVED_BYTES_MAX);
         let _room = self.0.clone().acquire_many_owned(bytes as u32).await.expect("it is never closed");

@@ -1,14 +1,14 @@
-//! Decides when open links of the cluster bus are replaced, because the security settings have changed.
+//! Decides when to replace open cluster bus links after the security settings change.
 //!
-//! Nodes get new settings one after the other, so a link is kept until a better one is known to work:
+//! Nodes are reconfigured one at a time, so a link is kept until the peer is known to accept the new settings:
 //!
 //! ```text
 //!  current ── new settings ──▶ outdated ──┬── a handshake with this node succeeds with the new settings ──▶ closed
 //!                                         └── cluster-auth forbids the link, and the grace period is over ──▶ closed
 //! ```
 //!
-//! A probe is a handshake that only finds out whether the other node has the new settings too. The state machine opens
-//! closed links again at its next tick.
+//! A *probe* is a trial handshake that checks whether the peer has the new settings too. The state machine reopens
+//! closed links on its next tick.
 
 use crate::identity::Secret;
 use cluster_bus::{LinkId, NodeId};
@@ -16,9 +16,10 @@ use config::{ClusterAuth, Settings};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
-/// The time that the operator has to give a new `cluster-secret` to all nodes, if authentication is required.
+/// The grace period for rolling out a new `cluster-secret` to all nodes when authentication is required.
 const GRACE_MS: i64 = 10 * 60 * 1000;
-/// The initial and maximum interval between probes. It doubles each time, because Redis and Valkey log every probe.
+/// The initial and maximum intervals between probes. The interval doubles after each probe, to avoid flooding the logs
+/// of Redis and Valkey peers, which log every probe.
 const PROBE_PAUSE_MS: (i64, i64) = (2000, 60 * 60 * 1000);
 
 /// The authentication and encryption that a link was opened with.
@@ -43,7 +44,8 @@ impl SecurityPolicy {
         let (secret, old, has_tls) =
             (&settings.cluster_secret, &settings.cluster_old_secret, settings.tls.cluster);
         let mut secrets = Vec::new();
-        // Without a secret or certificates, anyone could authenticate under any number of node IDs.
+        // Enable authentication only with a secret or TLS certificates. With neither, anyone could authenticate under
+        // any number of node IDs.
         if has_tls || !secret.is_empty() {
             secrets.push(Secret::new(secret));
         }
@@ -78,7 +80,7 @@ impl SecurityPolicy {
 }
 
 struct OpenLink {
-    /// The peer's authenticated ID, or else the ID in its messages.
+    /// The peer's authenticated ID or, on an unauthenticated link, the sender ID from its first message.
     node: Option<NodeId>,
     proof: LinkSecurity,
     /// Where and when to probe the other node. `None` for an accepted link.
@@ -91,7 +93,7 @@ struct ProbeSchedule {
     pause_ms: i64,
 }
 
-/// What the bus thread must do at a tick.
+/// The links that the bus thread must close or probe on this tick.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(crate) struct RenewalActions {
     pub close: Vec<LinkId>,
@@ -105,7 +107,7 @@ pub(crate) struct LinkRenewal {
     /// Links that the policy forbids are kept until this time.
     grace_until_ms: i64,
     links: HashMap<LinkId, OpenLink>,
-    /// No link is outdated, so a tick need not look at them.
+    /// Set when all links are known to be up to date, so that `tick` can skip scanning them.
     is_settled: bool,
 }
 
@@ -153,7 +155,7 @@ impl LinkRenewal {
         self.links.remove(&link);
     }
 
-    /// Notes the sender of a message on a link without authentication.
+    /// Records a message's sender as the link's peer, unless the peer is already known.
     pub(crate) fn note_sender(&mut self, link: LinkId, sender: NodeId) {
         if let Some(link) = self.links.get_mut(&link) {
             link.node.get_or_insert(sender);
@@ -170,7 +172,8 @@ impl LinkRenewal {
         self.links.get(&link).is_some_and(|link| link.proof != self.policy.best())
     }
 
-    /// Returns the links to close after a handshake with a node has succeeded.
+    /// Returns the outdated links to close after a successful handshake with `node`. Returns no links unless the
+    /// handshake used the preferred security settings.
     pub(crate) fn replaced_by(&self, node: NodeId, proof: LinkSecurity) -> Vec<LinkId> {
         if proof != self.policy.best() {
             return Vec::new();
@@ -209,8 +212,9 @@ impl LinkRenewal {
         if self.policy.is_auth_required {
             return now_ms >= self.grace_until_ms;
         }
-        // Close the last authenticated link to a peer. The lost link in the opposite direction can reconnect only
-        // without authentication, and both nodes reject unauthenticated links while an authenticated one exists.
+        // This link's secret, if any, is no longer accepted. Close the link if it is the only authenticated one left to
+        // its peer: the link in the opposite direction can only reconnect without authentication, and both nodes reject
+        // unauthenticated links while an authenticated one exists.
         let is_proved = |other: &&OpenLink| other.node == link.node && other.proof.secret.is_some();
         link.proof.secret.is_some() && self.links.values().filter(is_proved).count() == 1
     }

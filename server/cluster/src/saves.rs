@@ -3,9 +3,9 @@
 //! **Invariant:** a vote, epoch or role change is on disk before it is announced or takes effect. A client's change is
 //! in the file before the client gets its reply.
 //!
-//! Usually, the thread that calls the state machine saves the file immediately. In a synchronous shard, a slow disk
-//! would then make the node look dead. Such a node saves in the background instead, and meanwhile holds back its
-//! actions, except for lease messages.
+//! Usually, the thread that calls the state machine saves the file immediately. With synchronous replication, blocking
+//! on a slow disk would make the node look dead, so the node saves in the background instead and holds back its actions
+//! until the save finishes. Messages about leases (a master's time-limited permission to serve) are still sent.
 
 use crate::conf_file::ConfDraft;
 use crate::{Cluster, MachineState};
@@ -16,29 +16,31 @@ use session::{ClientMode, Session};
 use std::collections::VecDeque;
 use std::io;
 
-/// The maximum size of the held actions. Above it, the calling thread saves synchronously.
+/// The maximum total size of the actions held back for a save. If it is exceeded, the calling thread saves the file
+/// immediately.
 const HELD_MAX_BYTES: usize = 8 << 20;
 
 /// The progress of saving nodes.conf. Each version of the file is a *draft*, identified by a serial number.
 #[derive(Default)]
 pub(crate) struct SaveState {
     drafted: u64,
-    /// The latest draft whose save has finished, successfully or not.
+    /// The serial number of the latest draft whose save has finished, successfully or not.
     ended: u64,
     /// The serial number of the first draft that includes every vote and epoch so far. New actions wait until it is
     /// saved.
     awaited: u64,
-    /// Actions, each with the draft that it waits for.
+    /// The actions being held back, each with the serial number of the draft that must be saved first.
     held: VecDeque<(u64, Action)>,
     held_bytes: usize,
-    /// There were changes since the last draft.
+    /// Another save is needed: the state has changed since the last draft, or that draft was left without an fsync.
     is_behind: bool,
     /// The last save failed.
     is_failing: bool,
-    /// The first draft with a vote or an epoch that could not be saved. Until it is saved, this node sends no
-    /// messages: after a restart, it would not remember what it has sent.
+    /// Set when saving a vote or epoch fails, to the serial number of the first draft that contains it. Until that
+    /// draft or a later one is saved, this node sends no messages, because a restart would make it forget what it had
+    /// announced.
     unsaved_since: Option<u64>,
-    /// The number of in-sync set changes that have been saved.
+    /// The number of saved changes to the set of in-sync replicas.
     pub set_changes: u64,
     /// The bus thread is polling every few milliseconds, so it need not be woken.
     is_bus_polling: bool,
@@ -95,7 +97,8 @@ impl Cluster {
         let draft = self.core.lock().draft();
         let result = self.conf.save(&draft);
         self.note_saved(&mut self.core.lock(), &draft, &result);
-        // Even an empty call tells the state machine which in-sync sets are saved.
+        // Call `with` only for its side effect: it tells the state machine which changes to the in-sync set have been
+        // saved.
         self.with(|_, _| ());
         result
     }
@@ -127,7 +130,8 @@ impl Cluster {
         core.saves.is_behind = true;
         drop(core);
         if self.conf.write(&draft).is_err() {
-            // `write` needs hard links, which the file system may lack. `save` needs none, and logs other errors.
+            // Fall back to `save`, because `write` needs hard links, which the file system may not support. `save` logs
+            // its own errors.
             let _ = self.save();
         }
     }
@@ -137,7 +141,7 @@ impl Cluster {
         self.core.lock().saves.is_behind
     }
 
-    /// Whether an action or an in-sync set waits for the next save.
+    /// Whether an action or a change to the in-sync set is waiting for the next save.
     pub(crate) fn is_save_awaited(&self) -> bool {
         self.core.lock().is_save_awaited()
     }
@@ -149,10 +153,10 @@ impl Cluster {
         core.saves.is_bus_polling
     }
 
-    /// Saves nodes.conf now if actions are waiting for it, which releases them.
+    /// If any actions are waiting for a save, saves nodes.conf immediately to release them.
     pub(crate) fn finish_saves(&self) {
         if self.core.lock().saves.is_awaited() {
-            // `save` logs its error.
+            // Ignore the result: `save` logs its own errors.
             let _ = self.save();
         }
     }

@@ -1,4 +1,7 @@
-//! Opens links of the cluster bus: TLS if `tls-cluster` is on, then the handshake of [`identity`].
+//! Opens cluster bus links: performs the TLS handshake if `tls-cluster` is on, then the authentication handshake in
+//! [`identity`].
+//!
+//! The start of a connection shows whether the peer authenticates. Stock nodes (Redis and Valkey) never do.
 //!
 //! ```text
 //!  first bytes          with authentication     without (stock nodes)
@@ -72,9 +75,9 @@ pub(crate) enum LinkError {
     NoTls,
 }
 
-/// The addresses of peers that support only `balas-bus/1`, and have failed to authenticate over TLS. Such a peer cannot
+/// The addresses of peers that support only `balas-bus/1` and have failed to authenticate over TLS. Such a peer cannot
 /// fall back to an unauthenticated link by itself. This node therefore offers no ALPN protocol on the peer's next
-/// connection, so that the peer treats it like Redis.
+/// connection, so that the peer takes this node for Redis and skips authentication.
 #[derive(Default)]
 pub(crate) struct FailedAddresses(Mutex<HashSet<IpAddr>>);
 

@@ -1,7 +1,7 @@
 //! The TCP connections of the cluster bus.
 //!
-//! **Invariant:** a running node always closes these connections with a reset. Other nodes interpret a graceful close
-//! (FIN) as the exit of its process, and vote for its replica immediately.
+//! **Invariant:** a running node always closes these connections with a reset (RST). Peers take a graceful close (FIN)
+//! to mean that the node's process has exited, and immediately vote to promote its replica.
 
 use config::Settings;
 use peers::Source;
@@ -54,8 +54,8 @@ impl BusSocket {
     }
 
     fn watch<T>(&mut self, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        // Do not record a broken pipe. As the first error, it means that the peer's FIN arrived before the reset, so
-        // the close was graceful.
+        // Do not record a broken pipe as a failure. If it is the first error, the peer's FIN arrived before the reset,
+        // so the close was graceful.
         if let Poll::Ready(Err(error)) = &poll
             && error.kind() != io::ErrorKind::BrokenPipe
         {
@@ -65,7 +65,7 @@ impl BusSocket {
     }
 }
 
-/// Resolves `bind-source-addr`. A name is looked up on another thread.
+/// Resolves `bind-source-addr`. Hostnames are looked up on a blocking thread.
 async fn resolve_source(text: &str) -> io::Result<Source> {
     if let Some(source) = Source::without_lookup(text) {
         return Ok(source);
@@ -82,7 +82,7 @@ async fn connect_from(source: &Source, address: SocketAddr) -> io::Result<TcpStr
 
 impl Drop for BusSocket {
     fn drop(&mut self) {
-        // This cannot fail for an open TCP socket.
+        // A linger time of zero makes `close` send a reset. Setting it cannot fail on an open TCP socket.
         let _ = SockRef::from(&self.stream).set_linger(Some(Duration::ZERO));
     }
 }

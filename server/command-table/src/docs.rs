@@ -6,16 +6,16 @@ pub struct Docs {
     pub since: &'static str,
     /// `None` if the command has no meaningful time complexity.
     pub complexity: Option<&'static str>,
-    /// Empty if there are no arguments.
+    /// The argument syntax. Empty if the command takes no arguments.
     pub syntax: &'static str,
     pub tips: &'static [Tip],
     pub deprecated: Option<Deprecated>,
-    /// The flag `syscmd`.
+    /// Whether the command is for internal use. Reported as the `syscmd` doc flag.
     pub is_internal: bool,
 }
 
 impl Docs {
-    /// The initial value in a new row. The required fields are empty.
+    /// The documentation that a new `Row` starts with. The required fields are empty and must be filled in.
     pub(crate) const BLANK: Docs = Docs {
         summary: "",
         since: "",

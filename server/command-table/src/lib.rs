@@ -5,7 +5,8 @@
 //! [`Command`] by name.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-/// Defines a set of flags as a constant: `flags!(WRITE | FAST)`, `acl!(STRING)`, `key!(RO | ACCESS)`.
+/// Builds a set of flags in a const context, as in `flags!(WRITE | FAST)`. `acl!(STRING)` and `key!(RO | ACCESS)` do
+/// the same for ACL categories and key flags.
 #[macro_export]
 macro_rules! flags {
     ($($name:ident)|*) => { $crate::Flags::empty()$(.union($crate::Flags::$name))* };

@@ -16,7 +16,7 @@ pub enum SlotTarget {
 }
 
 impl SlotTarget {
-    /// Returns the slot of all keys, if it is known.
+    /// Returns the slot that all of the command's keys share, if it is known.
     #[inline]
     pub fn slot(self) -> Option<Slot> {
         match self {
@@ -26,8 +26,8 @@ impl SlotTarget {
     }
 }
 
-/// Appends the slots of a command's keys. If arguments are invalid, the result can be incomplete, and the
-/// handler returns an error.
+/// Appends the slots of a command's keys to `places`. Invalid arguments can leave the list incomplete, which is
+/// harmless because the handler then returns an error.
 pub fn collect_slots(command: &Command, argv: Argv<'_>, db: usize, places: &mut Vec<DbSlot>) {
     let _ = command.spec.each_key(argv, |pos, _| places.push((db, Slot::of(argv.get(pos)))));
 }

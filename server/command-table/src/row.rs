@@ -1,5 +1,5 @@
-//! The declaration of a command: one row beside its handler. COMMAND, ACL categories, routing, checks and the
-//! hiding of passwords are derived from it.
+//! Command declarations. Each command is declared by one `Row` in a table next to its handler. COMMAND output, ACL
+//! categories, routing, pre-execution checks and password redaction are all derived from that row.
 
 use crate::docs::{Deprecated, Docs, Tip};
 use crate::secrets::Secrets;
@@ -52,19 +52,21 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Sets the function that finds the keys that key specs cannot describe.
+    /// Sets a function to find any keys that the key specs cannot describe.
     pub const fn finder(mut self, finder: KeyFinder) -> Row<H> {
         self.spec.finder = Some(finder);
         self
     }
 
-    /// Like [`Row::finder`], for a finder that returns all keys. The key specs are only for COMMAND.
+    /// Like [`Row::finder`], but `finder` reports all of the command's keys. The key specs are then used only in
+    /// COMMAND output.
     pub const fn finder_of_all(mut self, finder: KeyFinder) -> Row<H> {
         self.spec.finds_all = true;
         self.finder(finder)
     }
 
-    /// Declares that the command can access any key as described by `flags`, as node-to-node commands do.
+    /// Declares that the command can access arbitrary keys without naming them, as node-to-node commands do. `flags`
+    /// describes the kind of access.
     pub const fn all_keys(mut self, flags: KeyFlags) -> Row<H> {
         self.spec.all_keys = Some(flags);
         self
@@ -119,7 +121,7 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Sets the time complexity. It describes Balas' implementation, with the encoding used for large values.
+    /// Sets the time complexity of Balas' implementation, assuming the encoding used for large values.
     pub const fn complexity(mut self, complexity: &'static str) -> Row<H> {
         self.docs.complexity = Some(complexity);
         self
@@ -132,7 +134,7 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Sets the arguments, in the notation of `server/commands/src/admin/introspection/syntax.rs`.
+    /// Sets the argument syntax, in the notation of `server/commands/src/admin/introspection/syntax.rs`.
     pub const fn syntax(mut self, syntax: &'static str) -> Row<H> {
         self.docs.syntax = syntax;
         self
@@ -154,7 +156,7 @@ impl<H: Copy + 'static> Row<H> {
             let mut keys = spec.keys;
             while let [KeySpec { flags, .. }, others @ ..] = keys {
                 let needs_right = flags.intersects(KeyFlags::WRITING.union(KeyFlags::ACCESS));
-                // The key spec needs an operation, such as `UPDATE`.
+                // A key spec that modifies its keys must also have an operation flag, such as `UPDATE`, for ACL checks.
                 assert!(needs_right || !flags.intersects(KeyFlags::CHANGING), "{}", spec.name);
                 keys = others;
             }

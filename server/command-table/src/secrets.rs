@@ -13,10 +13,10 @@ pub enum Secrets {
     None,
     /// The arguments at the positions that the function returns.
     At(fn(Argv<'_>) -> Vec<usize>),
-    /// The arguments after the subcommand, which are names of users. Only the audit log shows them.
+    /// All arguments after the subcommand. They are usernames, and only the audit log shows them.
     UserNames,
-    /// The arguments after the subcommand, which are the name of a user and its rules. Only the audit log
-    /// shows them, without the passwords.
+    /// All arguments after the subcommand. They are a username and its ACL rules, and only the audit log shows them,
+    /// with passwords redacted.
     UserRules,
 }
 
@@ -45,8 +45,8 @@ pub fn of_inner(argv: Argv<'_>, from: usize) -> Vec<usize> {
     found.into_iter().map(|at| at + from).collect()
 }
 
-/// Returns the positions of the script body (argument `text`) and all later arguments, if the body contains a keyword
-/// that is normally followed by a password.
+/// Returns the positions of the script body (at position `text`) and all later arguments, if the body contains a
+/// keyword that is normally followed by a password.
 pub fn of_script(argv: Argv<'_>, text: usize) -> Vec<usize> {
     const WORDS: [&str; 3] = ["auth", "auth2", "setuser"];
     let is_separator = |byte: &u8| !byte.is_ascii_alphanumeric() && !b"-_".contains(byte);

@@ -3,15 +3,15 @@
 use crate::secrets::Secrets;
 use protocol::{Argv, Module};
 
-/// Calls the function with the position of each key that key specs cannot describe.
+/// A function that finds keys that key specs cannot describe. It passes each key's position and flags to the callback.
 pub(crate) type KeyFinder = fn(Argv<'_>, &mut dyn FnMut(usize, KeyFlags));
 
-/// Returns the flags of a key with [`KeyFlags::VARIABLE_FLAGS`] for one call.
+/// A function that computes, from a command's arguments, the actual flags of a key marked [`KeyFlags::VARIABLE_FLAGS`].
 pub(crate) type VariableFlags = fn(Argv<'_>) -> KeyFlags;
 
 bitflags::bitflags! {
-    /// Command flags, which alone drive the pre-execution checks. The upper 32 bits are specific to Balas, and COMMAND
-    /// does not show them.
+    /// Command flags. Pre-execution checks depend on these flags, never on a command's name. The upper 32 bits are
+    /// specific to Balas, and COMMAND does not show them.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub struct Flags: u64 {
         const WRITE = 1 << 0;
@@ -40,17 +40,17 @@ bitflags::bitflags! {
 
         /// Needs exclusive access: no command may run on another IO thread at the same time.
         const EXCLUSIVE = 1 << 32;
-        /// Reads keys that it does not name, locking their slots as it goes. In a transaction, which already holds slot
-        /// locks, it needs exclusive access.
+        /// Reads keys that are not among its arguments, locking their slots as it goes. Inside a transaction, the
+        /// command needs exclusive access, because the transaction already holds slot locks.
         const WALKS = 1 << 33;
         /// Runs immediately inside MULTI instead of being queued.
         const NOT_QUEUED = 1 << 34;
         /// Moves keys between nodes. While a slot is being migrated, both nodes accept the command.
         const MOVES_KEYS = 1 << 35;
-        /// Names keys of another database, too.
+        /// Accesses keys in a second database in addition to the selected one.
         const TWO_DATABASES = 1 << 36;
-        /// Needs exclusive access if its options contain key patterns. The handler requests that access when it finds
-        /// one.
+        /// Needs exclusive access if its options contain key patterns. The handler requests exclusive access when it
+        /// finds a pattern.
         const PATTERNS = 1 << 43;
         /// Is always propagated if it succeeds, even if it has changed nothing.
         const ALWAYS_PROPAGATED = 1 << 37;
@@ -68,18 +68,19 @@ bitflags::bitflags! {
         const PUSHES = 1 << 44;
         /// Takes only a short time, although Redis does not mark it as FAST.
         const BRIEF = 1 << 45;
-        /// Fails like a write after a failed save, so that monitoring tools notice the problem.
+        /// Is rejected after a failed save, as write commands are, so that monitoring tools notice the problem.
         const TELLS_OF_DISK = 1 << 46;
         /// Allows the next command to use a slot that is being imported.
         const STARTS_ASKING = 1 << 47;
-        /// Its subcommands do not end the effect of CLIENT CACHING.
+        /// A preceding CLIENT CACHING stays in effect after any of this command's subcommands.
         const KEEPS_CACHING = 1 << 48;
-        /// Counts the keys of all slots. A script that calls it needs exclusive access. So does a transaction, if there
-        /// are other IO threads.
+        /// Counts the keys in all slots. Needs exclusive access inside a script, and also inside a transaction if there
+        /// is more than one IO thread.
         const COUNTS_KEYS = 1 << 49;
-        /// `-@blocking` does not deny it, because it is not in that category in Redis 7 and Balas 0.1.0.
+        /// Is not denied by `-@blocking`, for compatibility with Redis 7 and Balas 0.1.0, where the command is not in
+        /// that category.
         const ALLOWED_WITHOUT_BLOCKING = 1 << 50;
-        /// Can be in the replication stream, but stays out of the AOF.
+        /// Can appear in the replication stream, but is not written to the AOF.
         const NOT_STORED = 1 << 63;
         /// Can appear in the write log, but changes no data when replayed.
         const LOGGED_WITHOUT_DATA = 1 << 55;
@@ -134,7 +135,7 @@ bitflags::bitflags! {
 }
 
 impl KeyFlags {
-    /// The modes in which a key can change.
+    /// The access modes that can modify a key.
     pub const CHANGING: KeyFlags = KeyFlags::RW.union(KeyFlags::OW).union(KeyFlags::RM);
     /// The operations that need write permission.
     pub const WRITING: KeyFlags = KeyFlags::INSERT.union(KeyFlags::DELETE).union(KeyFlags::UPDATE);
@@ -161,7 +162,7 @@ pub enum Group {
     Geo,
     Stream,
     Bitmap,
-    /// Commands that Redis and Valkey provide through this module.
+    /// Commands that Redis and Valkey provide through the given module.
     Module(Module),
 }
 
@@ -175,7 +176,8 @@ impl Group {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BeginSearch {
     Index(usize),
-    /// The argument after this word. The search begins at this index, from the end if it is negative.
+    /// The argument after the given keyword. The keyword is searched for from the given index, or backward from the end
+    /// if the index is negative.
     Keyword(&'static str, i32),
     Unknown,
 }
@@ -190,7 +192,8 @@ pub enum FindKeys {
         step: usize,
         limit: usize,
     },
-    /// The argument at `index` is the number of keys. The indexes are relative to the beginning.
+    /// The argument at `index` is the number of keys, and the keys start at `first`. Both indexes are relative to the
+    /// start position.
     KeyNum {
         index: usize,
         first: usize,
@@ -212,7 +215,8 @@ impl KeySpec {
         KeySpec { begin, find, flags: KeyFlags::empty() }
     }
 
-    /// The key is argument `pos`. Can be extended with [`KeySpec::range`] or [`KeySpec::keynum`].
+    /// Creates a spec for a single key at position `pos`. Can be extended with [`KeySpec::range`] or
+    /// [`KeySpec::keynum`].
     pub const fn index(pos: usize) -> KeySpec {
         KeySpec::new(BeginSearch::Index(pos), FindKeys::Range { last: 0, step: 1, limit: 0 })
     }
@@ -221,7 +225,7 @@ impl KeySpec {
         KeySpec::new(BeginSearch::Keyword(word, from), FindKeys::Range { last: 0, step: 1, limit: 0 })
     }
 
-    /// The keys cannot be determined from the arguments.
+    /// Creates a spec for keys whose positions a key spec cannot describe.
     pub const fn unknown() -> KeySpec {
         KeySpec::new(BeginSearch::Unknown, FindKeys::Unknown)
     }
@@ -294,12 +298,12 @@ fn keyword_position(argv: Argv<'_>, word: &str, from: i32) -> Option<usize> {
     }
 }
 
-/// The arguments that are channels, for the ACL.
+/// Describes which arguments are Pub/Sub channels, for ACL checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChannelSpec {
-    /// Only the first argument is a channel. Otherwise, all are.
+    /// If set, only the first argument is a channel. If not, every argument is.
     is_first_only: bool,
-    /// The arguments are patterns of channels.
+    /// The arguments are channel patterns rather than channel names.
     pub are_patterns: bool,
 }
 
@@ -313,16 +317,16 @@ impl ChannelSpec {
     }
 }
 
-/// The databases that a command uses, for the ACL. A command with keys also uses the selected one.
+/// The databases that a command uses, for ACL checks. A command with keys always uses the selected database as well.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DatabaseSpec {
     /// The selected database, if the command reads or writes data.
     Selected,
     /// The database named by the first argument, which the command selects.
     Selects,
-    /// The arguments at these positions.
+    /// The databases named by the arguments at the given positions.
     Arguments(&'static [usize]),
-    /// The argument after each occurrence of this word. The search begins at this position.
+    /// The database named after each occurrence of the given keyword, searching from the given position.
     Keyword(&'static str, usize),
     /// Database 0, regardless of which one is selected.
     First,
@@ -337,7 +341,7 @@ pub struct BadKeys;
 pub struct Spec {
     /// The lowercase name. A subcommand's name does not include its container.
     pub name: &'static str,
-    /// The number of arguments, including the name. A negative number is a minimum.
+    /// The number of arguments, including the command name. `-N` means at least `N`.
     pub arity: i32,
     /// An option that newer Redis or Valkey versions accept beyond the fixed arity. Any other extra argument gets the
     /// arity error, as in older versions.
@@ -346,7 +350,7 @@ pub struct Spec {
     pub keys: &'static [KeySpec],
     /// Finds the keys that key specs cannot describe.
     pub finder: Option<KeyFinder>,
-    /// The finder returns all keys. The key specs are only for COMMAND.
+    /// Whether `finder` reports all of the command's keys. If so, the key specs are used only in COMMAND output.
     pub(crate) finds_all: bool,
     pub variable_flags: Option<VariableFlags>,
     /// How the command accesses keys that it does not name. The user needs these permissions on all keys.
@@ -394,7 +398,7 @@ impl Spec {
         self.each_key(argv, |pos, _| f(pos))
     }
 
-    /// Whether an argument is the number of a database.
+    /// Whether the argument at position `at` is a database index.
     pub fn names_database(&self, argv: Argv<'_>, at: usize) -> bool {
         match self.databases {
             DatabaseSpec::Selected | DatabaseSpec::First | DatabaseSpec::All => false,
@@ -406,7 +410,8 @@ impl Spec {
         }
     }
 
-    /// Returns the flags of a key for this call, if they depend on the other arguments.
+    /// Returns a key's actual flags for the arguments `argv`. These differ from `flags` only for keys marked
+    /// `VARIABLE_FLAGS`.
     pub fn flags_of_call(&self, argv: Argv<'_>, flags: KeyFlags) -> KeyFlags {
         if !flags.contains(KeyFlags::VARIABLE_FLAGS) {
             return flags;
@@ -414,8 +419,9 @@ impl Spec {
         self.variable_flags.map_or(flags, |of_call| of_call(argv))
     }
 
-    /// Whether the audit log records the command, because it changes the server, or all keys, functions or scripts at
-    /// once. Commands that name their keys are not administrative, even if they are dangerous.
+    /// Whether the command is administrative, and therefore recorded in the audit log. An administrative command
+    /// changes the server itself, or all keys, functions or scripts at once. Commands with key arguments never count,
+    /// even if they are in `@dangerous`.
     pub fn is_administrative(&self) -> bool {
         let categories = self.acl_categories();
         let stops_script = categories.contains(Acl::SCRIPTING) && self.flags.contains(Flags::ALLOW_BUSY);
@@ -424,8 +430,9 @@ impl Spec {
         may_change && (categories.intersects(Acl::ADMIN | Acl::DANGEROUS | Acl::WRITE) || stops_script)
     }
 
-    /// Returns the categories for which a `-@category` rule denies the command. `-@write` denies every command that
-    /// changes an index, even those that `+@write` does not allow.
+    /// Returns the categories for which a `-@category` rule denies the command. These can differ from `acl_categories`:
+    /// for example, `-@write` denies every command that changes a search index, even those that `+@write` does not
+    /// allow.
     pub fn denying_categories(&self) -> Acl {
         let mut categories = self.acl_categories();
         if self.flags.contains(Flags::WRITE) {
@@ -440,7 +447,8 @@ impl Spec {
     /// Returns the ACL categories, including those that follow from the flags.
     pub fn acl_categories(&self) -> Acl {
         let mut acl = self.acl;
-        // In Redis, @read and @write do not allow a user to create or inspect indexes.
+        // Search commands get no implied categories, because in Redis, `@read` and `@write` do not allow a user to
+        // create or inspect indexes.
         if acl.contains(Acl::SEARCH) {
             return acl;
         }
@@ -454,7 +462,7 @@ impl Spec {
         add(has(Flags::READONLY) && !self.acl.contains(Acl::SCRIPTING), Acl::READ);
         add(has(Flags::ADMIN), Acl::ADMIN | Acl::DANGEROUS);
         add(has(Flags::PUBSUB), Acl::PUBSUB);
-        // A module command is in @fast only if its row says so, and is never in @slow.
+        // A module command is in `@fast` only if it declares that category explicitly, and is never in `@slow`.
         let is_built_in = self.group.module().is_none();
         add(has(Flags::FAST) && is_built_in, Acl::FAST);
         add(has(Flags::BLOCKING), Acl::BLOCKING);

@@ -8,7 +8,7 @@ use persistence::aof::wrapped::WrappedCommand;
 use protocol::Argv;
 use std::sync::OnceLock;
 
-/// A command or subcommand, with everything that is derived from its row.
+/// A command or subcommand, with the data derived from its `Row` declaration.
 pub struct Command {
     pub spec: &'static Spec,
     pub docs: &'static Docs,
@@ -21,9 +21,9 @@ pub struct Command {
     pub subcommands: Vec<Command>,
     /// The only key is argument 1. This is the case for most commands.
     pub one_key_first: bool,
-    /// The command of which this is a subcommand.
+    /// The parent command, if this is a subcommand.
     pub container: Option<&'static Spec>,
-    /// The name as a number, see [`fold`].
+    /// The name packed into an integer by [`fold`], if it consists of at most eight letters.
     folded: Option<u64>,
 }
 
@@ -98,13 +98,15 @@ impl Command {
 
 pub struct CommandTable {
     by_name: HashMap<Box<[u8]>, usize>,
-    /// Commands by the result of [`fold`]. This lookup is faster, and works for most commands.
+    /// Indexes into `commands`, keyed by the name as packed by [`fold`]. This is faster than `by_name`, and covers most
+    /// commands.
     by_folded: HashMap<u64, usize>,
     commands: Vec<Command>,
     count: usize,
 }
 
-/// Longer names need an allocation for the lookup. Only `rename-command` creates them.
+/// The maximum length of a command name that can be looked up without allocating. Only `rename-command` can create
+/// longer names.
 pub const SHORT_NAME_MAX: usize = 32;
 
 /// Whether the process is a server or a Sentinel, which determines the available commands.
@@ -183,8 +185,9 @@ impl CommandTable {
     /// Finds a command from the AOF or the replication stream by its original name. Servers log DEL, SELECT and others
     /// under their original names regardless of `rename-command`.
     ///
-    /// Scripting and administrative commands are not returned, because no server logs them. The exception is an EVAL
-    /// that wraps a logged command. Redis logs the writes of its search module as `_FT.…`.
+    /// Returns `None` for scripting and administrative commands, because no server logs them. The exception is an EVAL
+    /// that wraps a logged command. Names of the form `_FT.…`, under which Redis logs its search module's writes,
+    /// resolve to `FT.…`.
     #[cold]
     pub fn find_logged(&self, argv: Argv<'_>) -> Option<&Command> {
         let name = argv.name();
@@ -254,7 +257,7 @@ pub fn register<H: Copy>(families: &[&'static [Row<H>]]) {
     REGISTERED.get_or_init(|| families.iter().flat_map(|family| family.iter()).map(Entry::of).collect());
 }
 
-/// A row of `rename-command`: the old and the new name in lower case. An empty new name disables the command.
+/// A `rename-command` directive: the old and new names, in lowercase. An empty new name disables the command.
 type Rename = (String, String);
 
 /// The mode and the `rename-command` entries, stored by [`prepare`] until the table is built.
@@ -269,7 +272,7 @@ pub fn table() -> &'static CommandTable {
     })
 }
 
-/// Selects the commands of a mode, and renames commands.
+/// Sets the mode and the renames that the command table will be built with.
 ///
 /// Requires: [`check_renames`] has accepted the names. Called once, before [`table`].
 pub fn prepare(mode: Mode, renames: &[Rename]) -> Result<(), String> {
@@ -281,7 +284,7 @@ pub fn is_command(name: &str) -> bool {
     registered().iter().any(|entry| entry.spec.name == name)
 }
 
-/// Checks whether commands can be renamed in this order. All names are in lower case.
+/// Checks that `renames` can be applied in order. All names must be lowercase.
 pub fn check_renames(renames: &[Rename]) -> Result<(), String> {
     for (i, (old, new)) in renames.iter().enumerate() {
         if !is_command(old) || renames[..i].iter().any(|(other, _)| other == old) {

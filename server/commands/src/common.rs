@@ -1,5 +1,5 @@
-//! Helpers of several command families: bounded numbers, elements as replies, the options of the SCAN
-//! commands.
+//! Helpers shared by the command families, such as parsers for bounded numbers and SCAN options, and replies for
+//! collection elements.
 
 pub(crate) mod digest;
 pub(crate) mod expiry;
@@ -59,12 +59,12 @@ pub(crate) fn random_count(args: &mut Args<'_>) -> Result<i64, ReplyError> {
     bounded(args, -i64::MAX, i64::MAX)
 }
 
-/// Reads a number of elements, 0 or more. Anything else gives the same error.
+/// Reads a non-negative element count. Negative and non-integer arguments produce the same error.
 pub(crate) fn positive(args: &mut Args<'_>) -> Result<usize, ReplyError> {
     args.i64_in(0..=i64::MAX, ReplyError::MUST_BE_POSITIVE).map(|n| n as usize)
 }
 
-/// Reads an integer of at least `min`. Anything else gives `error`.
+/// Reads an integer of at least `min`. Returns `error` for any other argument.
 pub(crate) fn at_least(args: &mut Args<'_>, min: i64, error: &'static str) -> Result<i64, ReplyError> {
     args.i64_in(min..=i64::MAX, ReplyError::fixed(error))
 }
@@ -100,8 +100,8 @@ pub(crate) fn counted_members<'a>(args: &mut Args<'a>) -> Result<protocol::Argv<
         .ok_or(ReplyError::fixed("ERR The `nummembers` parameter must match the number of arguments"))
 }
 
-/// Returns when a blocking command with this timeout gives up, by [`clock::steady_ms`]; `None` for a timeout
-/// of 0, which never ends.
+/// Parses a blocking command's timeout and returns its deadline on the [`clock::steady_ms`] clock. Returns `None` for a
+/// timeout of 0, which means no deadline.
 pub(crate) fn deadline_ms(seconds: &[u8], now_ms: i64) -> Result<Option<i64>, ReplyError> {
     let seconds = parse_double(seconds).ok_or(ReplyError::TIMEOUT_NOT_FLOAT)?;
     let timeout_ms = seconds * 1000.0;
@@ -111,12 +111,12 @@ pub(crate) fn deadline_ms(seconds: &[u8], now_ms: i64) -> Result<Option<i64>, Re
     deadline(timeout_ms.ceil() as i64, now_ms)
 }
 
-/// As [`deadline_ms`], for a timeout in milliseconds.
+/// Like [`deadline_ms`], but takes a timeout in milliseconds.
 pub(crate) fn deadline(timeout_ms: i64, now_ms: i64) -> Result<Option<i64>, ReplyError> {
     match timeout_ms {
         ..0 => Err(ReplyError::TIMEOUT_NEGATIVE),
         0 => Ok(None),
-        // Redis adds the timeout to the wall clock and refuses it if the sum overflows.
+        // Match Redis, which rejects a timeout that overflows when added to the wall-clock time.
         _ if timeout_ms.checked_add(now_ms).is_none() => Err(ReplyError::TIMEOUT_OUT_OF_RANGE),
         // Add 1 ms so that the timeout never fires early: part of the current millisecond has already passed.
         _ => Ok(Some((clock::steady_ms() + 1).saturating_add(timeout_ms))),
@@ -180,7 +180,7 @@ pub(crate) fn readable_patterns(cx: &Cx<'_>, args: &Args<'_>) -> Option<Vec<Box<
     restricted_user(cx.session)?.rules().readable_patterns(&acl::Call::new(cx.command, args.argv(), scope))
 }
 
-/// Reads the cursor of a SCAN command. Accepts what C's `strtoul` accepts, except leading white space.
+/// Reads the cursor of a SCAN command. The syntax is that of C's `strtoul`, but leading whitespace is rejected.
 pub(crate) fn scan_cursor(args: &mut Args<'_>) -> Result<u64, ReplyError> {
     let text = args.bytes()?;
     let (negative, digits) = match text {
@@ -266,7 +266,8 @@ impl<'a> ScanOptions<'a> {
     }
 }
 
-/// Reads the argument of SCAN's TYPE. Redis finds no keys of an unknown type, Valkey refuses it.
+/// Reads the argument of SCAN's TYPE option. An unknown type is an error when emulating Valkey; in Redis, it just
+/// matches no keys.
 fn type_name<'a>(args: &mut Args<'a>, identity: Identity) -> Result<&'a [u8], ReplyError> {
     let name = args.bytes()?;
     if identity == Identity::Valkey
@@ -312,7 +313,7 @@ pub(crate) fn reply_scan(
     mut visit: impl FnMut(u64, &mut ScanPage<'_>) -> u64,
 ) {
     let mut found = ScanPage { options, visited: 0, items: 0, encoded: Vec::new() };
-    // The number of steps is limited, because a table with few elements has many empty buckets.
+    // Limit the number of steps, because a sparse hash table can have long runs of empty buckets.
     for _ in 0..options.count.saturating_mul(10) {
         cursor = visit(cursor, &mut found);
         if cursor == 0 || found.visited >= options.count {
@@ -322,8 +323,8 @@ pub(crate) fn reply_scan(
     reply_cursor(reply, cursor, found.items, &found.encoded);
 }
 
-/// Writes the reply of a SCAN command: the next cursor, and an array of the `items` replies encoded in
-/// `found`.
+/// Writes the reply to a SCAN command: the next cursor and an array. `found` holds the array's RESP-encoded elements,
+/// and `items` is their count.
 pub(crate) fn reply_cursor(reply: &mut Reply<'_>, cursor: u64, items: usize, found: &[u8]) {
     reply.array(2);
     reply.bulk(cursor.to_string().as_bytes());
@@ -336,7 +337,7 @@ pub(crate) fn reply_empty_scan(reply: &mut Reply<'_>) {
     reply_cursor(reply, 0, 0, b"");
 }
 
-/// Parses an integer of 32 bits.
+/// Parses a signed 32-bit integer.
 pub(crate) fn int(text: &[u8]) -> Result<i32, ReplyError> {
     let n = parse_i64(text).ok_or(ReplyError::NOT_INTEGER)?;
     i32::try_from(n).map_err(|_| {

@@ -2,7 +2,8 @@
 //!
 //! Start with [`Executor::execute`]. Each IO thread has an [`Executor`], which takes an [`Invocation`], runs it against
 //! the server state captured in a [`Batch`], and returns an [`Outcome`]. [`Loader`] loads the AOF or RDB file at
-//! startup, and [`Metrics`] holds the metrics behind INFO and Prometheus. Call [`register`] before using any of them.
+//! startup, and [`Metrics`] holds the values reported by INFO and to Prometheus. Call [`register`] before using any of
+//! them.
 //!
 //! Handlers are in the `types`, `keys`, `clients`, `scripting`, `search` and `admin` modules. Each file ends with a
 //! table that declares its commands; see `common::row`.

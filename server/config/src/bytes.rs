@@ -1,4 +1,4 @@
-//! Stores values that are not UTF-8, such as a password in Latin-1, as text without losing a byte.
+//! Lossless conversion to text for values that are not valid UTF-8, such as a Latin-1 password.
 //!
 //! Each invalid byte is escaped as a Unicode private-use character. Characters that are already in that range are
 //! escaped byte by byte too, so the conversion is reversible.
@@ -11,8 +11,8 @@ use std::path::PathBuf;
 /// Byte `b` is escaped as the code point `FIRST + b`.
 const FIRST: u32 = 0x10_FF00;
 
-/// Returns the byte that `c` escapes. ASCII is never escaped, so even crafted text cannot hide a line break or
-/// separator.
+/// Returns the byte that `c` stands for, or `None` if `c` is not an escape. An escape never decodes to ASCII, so
+/// crafted text cannot use one to inject a line break or separator.
 fn escaped_byte(c: char) -> Option<u8> {
     u8::try_from(u32::from(c).wrapping_sub(FIRST)).ok().filter(|byte| !byte.is_ascii())
 }
@@ -56,7 +56,7 @@ pub fn path_of(text: &str) -> PathBuf {
     OsStr::from_bytes(&bytes_of(text)).into()
 }
 
-/// Returns a word as it is written in redis.conf, with quotes if necessary.
+/// Formats `text` as a redis.conf argument, quoting it if necessary or if `always` is set.
 pub fn quoted(text: &str, always: bool) -> String {
     let plain = |c: char| c.is_ascii_graphic() && !matches!(c, '"' | '\'' | '\\' | '#');
     if !always && !text.is_empty() && text.chars().all(plain) {

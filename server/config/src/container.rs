@@ -83,8 +83,9 @@ impl Container {
         Container { version, groups, machine_bytes, last_limit_bytes: AtomicU64::new(0) }
     }
 
-    /// Reads the groups whose limit is at most the machine's memory. The two can be equal, because lxcfs reports the
-    /// limit as the machine's memory. Returns `None` on a temporary error, such as running out of file descriptors.
+    /// Reads the limit and usage of each cgroup whose limit does not exceed the machine's memory. A limit equal to the
+    /// machine's memory counts, because lxcfs reports the container's limit as total RAM. Returns `None` on a transient
+    /// error, such as running out of file descriptors.
     pub fn limited_groups(&self) -> Option<Vec<Group>> {
         let mut limited = Vec::new();
         for (depth, dir) in self.groups.iter().enumerate() {
@@ -111,13 +112,13 @@ impl Container {
         Some(limited)
     }
 
-    /// Whether the process can see how much memory one of its groups uses.
+    /// Whether the process can read the memory usage of at least one of its cgroups.
     pub fn has_memory_controller(&self) -> bool {
         let is_readable = |dir: &PathBuf| read_to_string(dir.join(self.version.usage_file)).is_ok();
         self.groups.iter().any(is_readable)
     }
 
-    /// Reads the smallest limit.
+    /// Rereads the cgroup memory limits and returns the smallest.
     pub fn limit_bytes(&self) -> Option<u64> {
         self.limited_groups();
         self.last_limit_bytes()
@@ -129,7 +130,8 @@ impl Container {
     }
 }
 
-/// Reads a cgroup file. A missing or forbidden file reads as empty, for example if the group has no memory controller.
+/// Reads a cgroup file. Returns an empty string if access is denied or the file is missing, as it is in a group without
+/// a memory controller. Returns `None` on any other error.
 fn read_file(dir: &Path, name: &str) -> Option<String> {
     use std::io::ErrorKind::{NotFound, PermissionDenied};
     match read_to_string(dir.join(name)) {
@@ -155,7 +157,7 @@ fn dirs(group: &str, mounts: &str, fits: impl Fn(&str, &str) -> bool) -> Option<
         let root = place.next()?;
         let mount_point = PathBuf::from(place.next()?);
         let below = Path::new(group).strip_prefix(root).ok()?;
-        // The path of a group outside the process's cgroup namespace begins with `..`.
+        // Reject a group outside the process's cgroup namespace. The path of such a group begins with `..`.
         let is_visible = below.components().all(|part| matches!(part, Component::Normal(_)));
         is_visible.then(|| below.ancestors().map(|group| mount_point.join(group)).collect())
     })
@@ -168,7 +170,7 @@ fn unescape(path: &str) -> String {
 
 /// Returns the size of the machine's memory, or 0 if `/proc` cannot be read.
 pub fn system_memory_bytes() -> u64 {
-    // Cached, because reading this file takes longer than the rest of INFO.
+    // Cached, because reading `/proc/meminfo` takes longer than the rest of the INFO command.
     static BYTES: OnceLock<u64> = OnceLock::new();
     *BYTES.get_or_init(|| platform::server::total_memory_bytes().unwrap_or(0))
 }

@@ -1,5 +1,5 @@
-//! Parameters with their own syntax. Each function converts words to the canonical text that CONFIG GET
-//! shows.
+//! Parsers for parameters that have their own syntax. Each parser converts a directive's arguments (`words`) to the
+//! canonical text that CONFIG GET returns.
 
 use crate::bytes::{path_of, text_of};
 use crate::value::memory;
@@ -15,7 +15,7 @@ fn split(words: &[String]) -> Vec<&str> {
     words.iter().flat_map(|word| word.split_ascii_whitespace()).collect()
 }
 
-/// Whether there is an argument, but it contains only white space.
+/// Whether the arguments contain whitespace and nothing else. An empty string does not count as blank.
 fn is_blank(words: &[String]) -> bool {
     split(words).is_empty() && words.iter().any(|word| !word.is_empty())
 }
@@ -33,7 +33,7 @@ pub(crate) fn save(words: &[String], _old: &str) -> ParseResult {
     Ok(words.join(" "))
 }
 
-/// Groups of class, hard limit, soft limit and soft seconds. Classes that are not named keep their limits.
+/// Parses groups of `class hard-limit soft-limit soft-seconds`. Classes that are not listed keep their current limits.
 pub(crate) fn client_output_buffer_limit(words: &[String], old: &str) -> ParseResult {
     const CLASSES: [&str; 3] = ["normal", "slave", "pubsub"];
     if words == [String::new()] {
@@ -51,7 +51,7 @@ pub(crate) fn client_output_buffer_limit(words: &[String], old: &str) -> ParseRe
         };
         let fault =
             || "Error in hard, soft or soft_seconds setting in buffer limit configuration.".to_owned();
-        // `memory` returns a negative number on overflow.
+        // Saturate on overflow, which `memory` reports as a negative number.
         let bytes =
             |word| memory(word).map(|bytes| if bytes < 0 { i64::MAX } else { bytes }).ok_or_else(fault);
         let (hard, soft) = (bytes(quad[1])?, bytes(quad[2])?);
@@ -81,7 +81,7 @@ pub(crate) fn repl_compression(words: &[String], _old: &str) -> ParseResult {
     }
 }
 
-/// The error rate of a Bloom filter.
+/// Parses a Bloom filter error rate, capping it at `ERROR_RATE_MAX`.
 pub(crate) fn error_rate(words: &[String], _old: &str) -> ParseResult {
     let text = words.concat();
     match parse_double(text.as_bytes()) {
@@ -105,7 +105,7 @@ pub(crate) fn oom_score_adj_values(words: &[String], _old: &str) -> ParseResult 
     Ok(words.join(" "))
 }
 
-/// Event classes. See [`EventClasses`](super::EventClasses).
+/// Parses a string of event class letters. See [`EventClasses`](super::EventClasses).
 pub(crate) fn notify_keyspace_events(words: &[String], _old: &str) -> ParseResult {
     let text = words.concat();
     crate::EventClasses::parse(&text)
@@ -121,7 +121,7 @@ pub(crate) fn bind(words: &[String], _old: &str) -> ParseResult {
     Ok(words.join(" "))
 }
 
-/// `host port`, `no one`, or nothing.
+/// Parses `host port`, `no one`, or an empty value.
 pub(crate) fn replicaof(words: &[String], _old: &str) -> ParseResult {
     let words = split(words);
     match words[..] {
@@ -180,7 +180,7 @@ pub(crate) fn hostname(words: &[String], _old: &str) -> ParseResult {
     Ok(name.clone())
 }
 
-/// Host names, each of which may begin with `*.`. They are stored in lower case.
+/// Parses a list of host names and converts them to lowercase. Each name may begin with `*.`.
 pub(crate) fn host_names(words: &[String], _old: &str) -> ParseResult {
     let is_label = |label: &str| {
         !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
@@ -228,7 +228,7 @@ pub(crate) fn proc_title_template(words: &[String], _old: &str) -> ParseResult {
     Ok(template.clone())
 }
 
-/// Returns the system's text for an error, without Rust's `(os error N)`.
+/// Returns the OS error message, without the `(os error N)` suffix that Rust adds.
 pub fn strerror(error: &std::io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or(&text).to_owned()
@@ -249,14 +249,14 @@ pub(crate) fn shutdown_flags(words: &[String], _old: &str) -> ParseResult {
     Ok(if named.is_empty() { "default".to_owned() } else { named.join(" ") })
 }
 
-/// A number of bytes, or -1.
+/// Parses a memory size, or -1 for unlimited.
 pub(crate) fn memory_or_unlimited(words: &[String], _old: &str) -> ParseResult {
     let [word] = words else { return Err("wrong number of arguments".into()) };
     let bytes = if word == "-1" { Some(-1) } else { memory(word).filter(|&bytes| bytes >= 0) };
     bytes.map(|bytes| bytes.to_string()).ok_or_else(|| "argument must be a memory value".to_owned())
 }
 
-/// Hosts with optional ports.
+/// Parses a list of seed nodes, each in the form `host[:port[@bus-port]]`.
 pub(crate) fn seeds(words: &[String], _old: &str) -> ParseResult {
     let words = split(words);
     if words.iter().any(|word| protocol::Seed::parse(word).is_none()) {

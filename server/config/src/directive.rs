@@ -1,4 +1,4 @@
-//! Directive metadata for the generated reference.
+//! Directive metadata, used to generate the configuration reference.
 
 use crate::params::{DESCRIPTIONS, FIELDS, PARAMS};
 use crate::value::Param;

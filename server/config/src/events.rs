@@ -24,7 +24,7 @@ bitflags::bitflags! {
         const TYPE_CHANGED = 1 << 15;
         /// Accepted but never published, because the array type is not supported.
         const ARRAY = 1 << 16;
-        /// The four kinds of channels for events that name the fields of a hash.
+        /// This flag and the next three select the channels whose events include hash field names.
         const SUBKEYSPACE = 1 << 17;
         const SUBKEYEVENT = 1 << 18;
         const SUBKEYSPACE_ITEM = 1 << 19;

@@ -104,7 +104,7 @@ impl<const N: usize> Field for [i32; N] {
     }
 }
 
-/// A host and a port, or nothing.
+/// Converts `host port` to a pair, and an empty value to `None`.
 impl Field for Option<(String, u16)> {
     fn of(value: &Value) -> Option<(String, u16)> {
         let (host, port) = value.text().split_once(' ')?;

@@ -1,4 +1,4 @@
-//! The directive `io-threads`: a number, or `auto`.
+//! The `io-threads` directive, whose value is a thread count or `auto`.
 
 use crate::field::Field;
 use crate::value::{Param, Value};
@@ -36,7 +36,7 @@ impl Field for IoThreads {
     }
 }
 
-/// Accepts the same range as Valkey, and clamps the value to `MAX_IO_THREADS`.
+/// Parses `auto` or a thread count. Accepts the same range as Valkey, but clamps the count to `MAX_IO_THREADS`.
 pub(crate) fn parse(words: &[String], _old: &str) -> Result<String, String> {
     if matches!(words, [word] if word.eq_ignore_ascii_case(AUTO)) {
         return Ok(AUTO.to_owned());

@@ -1,13 +1,13 @@
 //! Server configuration: redis.conf parsing, and CONFIG GET, SET and REWRITE. All are driven by one table, with one row
 //! per parameter. Start with [`Config`], which holds the current configuration.
 //!
-//! Three layers, each an immutable value:
+//! The configuration has three layers, each an immutable value:
 //! - [`params::PARAMS`], the table: each parameter's name, type, default, field and actions to run on a change;
 //! - [`Values`]: one value per row, as read from the file, the command line or CONFIG SET;
 //! - [`Settings`]: the values that the server uses, converted from `Values` to typed fields.
 //!
-//! A batch of commands loads the `Settings` once. CONFIG SET creates new `Values`, converts them, and
-//! replaces both or neither.
+//! The server loads the current `Settings` once per batch of commands. CONFIG SET builds new `Values`, converts them to
+//! `Settings`, and then installs both, or neither if it fails.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod container;
@@ -80,7 +80,7 @@ pub struct Values {
 #[derive(Clone, Default)]
 pub struct CommandLineDirectives {
     pub rows: BTreeSet<usize>,
-    /// The names of users and roles.
+    /// The names of the ACL users and roles that these directives define.
     pub acl_names: Vec<String>,
 }
 
@@ -112,7 +112,7 @@ impl Values {
         &self.rows[row]
     }
 
-    /// Sets a row from text. The error describes what is allowed.
+    /// Parses `words` and stores the value in `row`. On failure, the error message describes the allowed values.
     pub fn set(&mut self, row: usize, words: &[String]) -> Result<(), String> {
         self.rows[row] = PARAMS[row].parse(words, &self.rows[row])?;
         Ok(())
@@ -153,8 +153,8 @@ impl Values {
         PARAMS[row].default_of(self.identity())
     }
 
-    /// Returns the ignored directives that deserve a warning: they are not marked harmless, and differ from both `old`
-    /// and their defaults.
+    /// Returns the directives that have no effect and warrant a warning. A directive qualifies if it is not marked
+    /// harmless, and its value differs both from the one in `old` and from the Redis and Valkey defaults.
     pub fn ignored(&self, old: &Values) -> Vec<&'static str> {
         let is_ignored = |&row: &usize| {
             let param = &PARAMS[row];
@@ -171,7 +171,7 @@ impl Values {
         no_effect_warning(&self.ignored(old))
     }
 
-    /// Changes values that are accepted but not supported to the nearest supported value.
+    /// Clamps integer values to their supported range, which can be narrower than the range that the parser accepts.
     pub fn normalise(&mut self) {
         for (param, value) in PARAMS.iter().zip(&mut self.rows) {
             if let (Some((min, max)), Value::Int(n)) = (param.supported, value) {
@@ -192,7 +192,7 @@ impl Values {
     }
 }
 
-/// Returns the warning that these directives have no effect, or `None` if there are none.
+/// Returns a warning that the named directives have no effect, or `None` if `names` is empty.
 pub fn no_effect_warning(names: &[&str]) -> Option<String> {
     (!names.is_empty())
         .then(|| format!("WARNING: These directives have no effect in Balas: {}.", names.join(", ")))
@@ -252,9 +252,10 @@ impl Config {
         }
     }
 
-    /// Returns the directives whose changes a restart would lose.
+    /// Returns the directives with unsaved changes, which would be lost on restart.
     pub fn unsaved(&self) -> Vec<&'static str> {
-        // `dir` and `replicaof` can change without CONFIG SET, and `requirepass` belongs to the `default` user.
+        // Never report these: `dir` and `replicaof` can change without CONFIG SET, and `requirepass` is part of the
+        // `default` user's ACL state.
         const IGNORED: [&str; 3] = ["dir", "replicaof", "requirepass"];
         let values = self.values.lock();
         let saved = self.saved.lock();
@@ -300,7 +301,7 @@ impl Config {
     /// Returns the value of one row as CONFIG GET shows it.
     pub fn text_of(&self, row: usize) -> String {
         if PARAMS[row].name == "io-threads" {
-            // Tools expect a number, even for `auto`.
+            // Report the thread count even for `auto`, because tools expect a number.
             return self.settings().io_threads.max.to_string();
         }
         self.values.lock().get(row).to_text(&PARAMS[row])
@@ -311,7 +312,7 @@ impl Config {
         let text = master.map_or_else(String::new, |(host, port)| format!("{host} {port}"));
         let mut values = self.values();
         let row = row_of("replicaof").expect("in the table");
-        // A host name that cannot be written to the file is not stored.
+        // Keep the old value if the host name would be invalid in a config file.
         if values.set(row, &[text]).is_ok() {
             self.replace(proof, values);
         }

@@ -1,4 +1,4 @@
-//! `cluster-replica-no-failover`.
+//! The value of the `cluster-replica-no-failover` directive.
 
 use crate::field::Field;
 use crate::value::Value;

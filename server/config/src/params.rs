@@ -12,9 +12,9 @@
 //! warning unless the row is marked `harmless`. Most other parameters need no [`ApplyAction`](super::ApplyAction), because
 //! their field is read on every use. The cluster receives its settings after every CONFIG SET.
 //!
-//! Names, ranges and defaults are those of Redis, except that defragmentation has other defaults. CONFIG REWRITE
-//! writes the name, not the alias, so the name is the one that most servers read. CONFIG GET with a pattern shows what
-//! Redis or Valkey shows; the parameters that only Balas has are hidden.
+//! Names, ranges and defaults match Redis, except for the defragmentation defaults. CONFIG REWRITE writes a parameter's
+//! name rather than its alias, so the name is the spelling that most servers accept. CONFIG GET with a pattern lists
+//! the same parameters as Redis or Valkey, and hides those specific to Balas.
 //!
 //! `docs/reference/directives.md` is generated from the rows, so the links in descriptions are relative to that page.
 
@@ -404,7 +404,7 @@ table! {
     /// The maximum amount of corrupt data to truncate from the end of the AOF at startup. 0 disables this repair.
     Param::memory("aof-load-corrupt-tail-max-size", 0, 0..=i64::MAX) => aof_corrupt_tail_max_bytes: u64;
 
-    // Directives of Redis 7.4 to 8.8 without effect.
+    // Directives from Redis 7.4 to 8.8 that have no effect in Balas.
     /// Balas does not support this feature.
     Param::int("array-slice-size", 4096, 256..=65536);
     /// Balas does not support this feature.
@@ -436,7 +436,7 @@ table! {
     /// Scripts always have `getfenv` and `setfenv`, and never `newproxy`. Setting `no` also logs a warning.
     Param::bool("lua-enable-deprecated-api", false).alias("lua-enable-insecure-api").hidden().warns_of_default();
 
-    // Directives of Valkey 8 to 9.1. Those without a field have no effect.
+    // Directives from Valkey 8 to 9.1. Those without a `Settings` field have no effect in Balas.
     /// The duration of one defragmentation step, in microseconds. Values above 10000 are treated as 10000.
     Param::int("active-defrag-cycle-us", 500, 0..=100_000).differs() => defrag_cycle_micros: u64;
     /// This tunes internals that Balas does not have.
@@ -477,7 +477,7 @@ table! {
     /// Balas handles this automatically, or has no equivalent component.
     Param::text("debug-context", "").hidden().harmless();
 
-    // Directives of Redis 8.10 and 8.12 without effect.
+    // Directives from Redis 8.10 and 8.12 that have no effect in Balas.
     /// Balas stores plain hashes and strings, which can take more memory.
     Param::int("hash-min-template-entries", 0, 0..=i64::MAX);
     /// Balas stores plain hashes and strings, which can take more memory.
@@ -511,7 +511,7 @@ table! {
     Param::text("preload-file", "")
         .only_default("Balas loads only dbfilename and appenddirname: copy the files there, and remove preload-file");
 
-    // Directives of Valkey 9.2 without effect.
+    // Directives from Valkey 9.2 that have no effect in Balas.
     /// Balas handles this automatically, or has no equivalent component.
     Param::bool("forkless-infrastructure-enabled", false).harmless();
     /// Balas handles this automatically, or has no equivalent component.

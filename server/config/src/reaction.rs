@@ -1,7 +1,7 @@
 //! The actions that apply a parameter change at runtime.
 
-/// An action that CONFIG SET runs once if any parameter that lists it has changed. Actions run in declaration order,
-/// and are implemented in `server/commands/src/admin/config/apply.rs`.
+/// A side effect of changing a parameter. CONFIG SET runs each action once, however many of the changed parameters
+/// require it. Actions run in declaration order, and are implemented in `server/commands/src/admin/config/apply.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ApplyAction {
     /// Reads the certificates and keys again.
@@ -11,7 +11,8 @@ pub enum ApplyAction {
     /// Like `Listen`, for the HTTP port.
     ListenHttp,
     SetKeepalive,
-    /// Also closes the AOF in the old directory, so it must be combined with `SwitchAof`.
+    /// Changes the working directory. This closes the AOF in the old directory, so it must be combined with
+    /// `SwitchAof`.
     ChangeDirectory,
     RaiseOpenFiles,
     /// Starts eviction if memory usage exceeds the limit.

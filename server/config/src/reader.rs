@@ -1,4 +1,4 @@
-//! Splits redis.conf and the files that it includes into directives, for the server and for the tools.
+//! Parses redis.conf and its included files into directives. Used by both the server and the command-line tools.
 
 use crate::text_file::{self, Pitfall, Syntax};
 use crate::{PARAMS, REWRITE_MARKER, Values, bytes_of, path_of, strerror, text_of};
@@ -22,7 +22,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// Whether a `user` or `role` line from here replaces one with the same name from `other`.
+    /// Whether a `user` or `role` definition from this origin overrides a definition of the same name from `other`.
     pub fn replaces(self, other: Origin) -> bool {
         matches!(
             (self, other),
@@ -114,7 +114,7 @@ pub trait Reader {
         Ok(())
     }
 
-    /// Reads one directive, or the files of an `include`.
+    /// Passes a directive to `accept`. For an `include`, reads the included files instead.
     fn read_directive(
         &mut self,
         words: &[String],
@@ -135,7 +135,8 @@ pub trait Reader {
 }
 
 impl Values {
-    /// Sets a row from the arguments of a line. The first `save` line replaces the save points, and later ones add to them.
+    /// Sets the parameter at index `row` from a config line's arguments. The first `save` line replaces the save
+    /// points, and later ones add to them.
     pub fn apply_line(&mut self, row: usize, args: &[String], is_first: bool) -> Result<(), String> {
         let param = &PARAMS[row];
         if args.len() != 1 && !param.flags.multi {
@@ -148,7 +149,8 @@ impl Values {
         }
         if param.name == "save" && !is_first && args.iter().any(|word| !word.is_empty()) {
             let known = self.text("save").to_owned();
-            // After CONFIG REWRITE, the main file also contains the save points of included files.
+            // Skip save points that are already set: after CONFIG REWRITE, the main file repeats those from included
+            // files.
             if has_save_points(&known, &args) {
                 return Ok(());
             }
@@ -186,6 +188,6 @@ fn include_paths(pattern: &str) -> Result<Vec<PathBuf>, String> {
         return Ok(vec![path_of(pattern)]);
     }
     let found = glob::glob_with(pattern, LIKE_GLOB_3).map_err(|error| error.to_string())?;
-    // Files that cannot be read are skipped, as in Redis.
+    // As in Redis, skip directories that cannot be read while expanding the pattern.
     Ok(found.flatten().collect())
 }

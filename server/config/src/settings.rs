@@ -25,10 +25,10 @@ macro_rules! table {
         /// All parameters, in the order in which CONFIG GET shows them and CONFIG REWRITE appends them.
         pub const PARAMS: &[Param] = &[$(Param::$kind $arguments $(.$method $method_arguments)*),*];
 
-        /// The description of each row. Kept out of `PARAMS`, because only the manual needs it.
+        /// The description of each row. Kept out of `PARAMS`, because it is only needed to generate the documentation.
         pub(crate) const DESCRIPTIONS: &[&str] = &[$(concat!($($description),+)),*];
 
-        /// The field of each row, if it has one.
+        /// The name of each row's `Settings` field, or an empty string if the row has none.
         pub(crate) const FIELDS: &[&str] = &[$(concat!($(stringify!($field))? $(stringify!($($part).+))?)),*];
 
         /// The settings that the server reads.
@@ -84,7 +84,7 @@ impl Settings {
 
     /// Returns `maxclients` plus the extra connections reserved for administrators.
     pub fn connections_max(&self) -> usize {
-        /// Capped, because these connections use file descriptors reserved for the server itself.
+        /// The cap on extra connections, which use file descriptors reserved for the server itself.
         const ADMINISTRATORS_MAX: usize = 16;
         let added = if self.priority_subnets.is_empty() { self.maxclients_reserved } else { 0 };
         self.maxclients + added.min(ADMINISTRATORS_MAX)
@@ -130,8 +130,8 @@ impl Settings {
     }
 }
 
-/// Converts a limit to bytes. A negative limit is a percentage of `maxmemory`. A minimum applies, because under a tiny
-/// limit no client could stay connected to raise it.
+/// Converts a configured limit to bytes. A negative limit is a percentage of `maxmemory`. A nonzero result is raised to
+/// at least 128 KB, because a tiny client memory limit would disconnect even the client that tries to correct it.
 fn memory_limit(limit: i64, maxmemory: u64) -> u64 {
     const LEAST_BYTES: u64 = 128 * 1024;
     let bytes = match u64::try_from(limit) {

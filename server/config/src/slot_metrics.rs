@@ -22,7 +22,7 @@ const WORDS: [(&str, SlotMetrics); 5] = [
 ];
 
 impl SlotMetrics {
-    /// Parses the words of the directive, and returns them as CONFIG GET shows them.
+    /// Parses the directive's arguments, and returns the canonical text for CONFIG GET.
     pub(crate) fn parse(words: &[String], _old: &str) -> Result<String, String> {
         let metrics = SlotMetrics::named(&words.join(" "))
             .ok_or("argument(s) must be one of the following: no, yes, cpu, net, mem")?;

@@ -13,7 +13,7 @@ pub struct DebugSwitches {
     pub expiry_paused: AtomicBool,
     /// Microseconds to sleep before the AOF is synced.
     pub aof_flush_sleep_micros: AtomicU64,
-    /// The type of bus messages that are dropped on arrival; -1 for none, -2 for all.
+    /// The cluster bus message type to drop on arrival. -1 drops no messages, and -2 drops all.
     pub dropped_bus_messages: Mutex<Option<i32>>,
     /// Closes a bus link when one of its messages is dropped.
     pub closes_link_on_drop: AtomicBool,

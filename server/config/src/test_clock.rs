@@ -1,5 +1,5 @@
-//! The files through which `balas cluster control` shifts its nodes' *data clock*, the clock used for TTLs and stream
-//! IDs.
+//! A file-based protocol that lets `balas cluster control` shift each node's *data clock*, the clock used for TTLs and
+//! stream IDs.
 //!
 //! A server has a test clock only if it starts with [`VARIABLE`] in its environment. There is deliberately no command or
 //! directive for it, so no client can enable or move it.
@@ -15,15 +15,16 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::{fs, io};
 
-/// The environment variable with the absolute path of the directory for both files.
+/// The environment variable that holds the absolute path of the directory for the request and report files.
 pub const VARIABLE: &str = "BALAS_TEST_CLOCK_DIR";
 
-/// Returns the directory of the files, if this process has a test clock.
+/// Returns the directory for the request and report files, if this process has a test clock.
 pub fn directory() -> Option<PathBuf> {
     std::env::var_os(VARIABLE).filter(|dir| !dir.is_empty()).map(PathBuf::from)
 }
 
-/// 100 years. Up to this offset, a timestamp in microseconds is still exact as a Lua or JavaScript number.
+/// The maximum clock offset: 100 years. Up to this offset, a Lua or JavaScript number can represent a microsecond
+/// timestamp exactly.
 pub const OFFSET_MAX_MS: i64 = 36_525 * 86_400_000;
 
 #[derive(Clone, Copy, Default)]
@@ -35,7 +36,7 @@ pub struct Request {
 
 #[derive(Clone, Copy, Default)]
 pub struct Report {
-    /// The serial of the request that the server has applied.
+    /// The serial number of the last request that the server applied.
     pub serial: u64,
     /// Whether expired keys remain because writes are paused. If so, the request must be repeated.
     pub is_held: bool,
@@ -90,7 +91,7 @@ fn read_numbers<T: FromStr, const N: usize>(path: &Path) -> io::Result<[T; N]> {
     numbers.and_then(|numbers| numbers.try_into().ok()).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Replaces the file atomically, without waiting for the disk.
+/// Atomically replaces the file with a line of space-separated numbers. Does not fsync.
 fn write_numbers<const N: usize>(path: &Path, numbers: [impl ToString; N]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");

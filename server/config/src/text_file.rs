@@ -19,7 +19,7 @@ pub enum Syntax {
     Directives,
     /// The ACL file.
     Users,
-    /// nodes.conf, and its keys.
+    /// nodes.conf and the associated key file.
     Nodes,
 }
 
@@ -51,7 +51,7 @@ pub fn content(file: &[u8]) -> Result<Vec<u8>, DecodeError> {
     Ok(file.strip_suffix(END_OF_FILE).filter(|rest| rest.ends_with(b"\n")).unwrap_or(file).to_vec())
 }
 
-/// Returns the lines of a file's [`content`], separated by `\n`.
+/// Like [`content`], but also normalizes line endings to `\n`.
 pub fn decode(file: &[u8], syntax: Syntax) -> Result<Vec<u8>, DecodeError> {
     let file = content(file)?;
     let mut lines = Vec::new();
@@ -68,7 +68,8 @@ pub fn decode(file: &[u8], syntax: Syntax) -> Result<Vec<u8>, DecodeError> {
     }
 }
 
-/// Decodes a file that begins with a byte order mark or an ASCII character in UTF-16 or UTF-32.
+/// Decodes a UTF-16 or UTF-32 file, detecting the encoding from a byte order mark or a leading ASCII character. Returns
+/// `None` for any other encoding.
 fn from_wide(file: &[u8]) -> Option<Result<String, DecodeError>> {
     let (width, is_big_endian) = match file {
         [0xff, 0xfe, 0, 0, ..] | [1..0x80, 0, 0, 0, ..] => (4, false),
@@ -122,14 +123,14 @@ fn without_marks(mut line: &[u8]) -> &[u8] {
 }
 
 impl Syntax {
-    /// Whether a line can end here, which requires that no quote is open.
+    /// Whether `line` can be a complete line. A directive cannot end inside quotes.
     fn may_end(self, line: &[u8]) -> bool {
         self != Syntax::Directives || line.trim_ascii().starts_with(b"#") || split_quoted(line).is_some()
     }
 
     fn begins_line(self, text: &[u8]) -> bool {
         const OUTSIDE_OF_TABLE: [&str; 5] = ["user", "include", "sentinel", "rename-command", "loadmodule"];
-        /// More than the longest name of a directive.
+        /// The number of bytes to examine, which is more than the length of any directive name.
         const LOOKAHEAD_BYTES: usize = 256;
         let text = String::from_utf8_lossy(&text[..text.len().min(LOOKAHEAD_BYTES)]);
         let word = text.split_whitespace().next().unwrap_or_default().to_ascii_lowercase();
@@ -146,7 +147,7 @@ impl Syntax {
 
 /// Whether a character is invisible or looks like a space, but does not separate words.
 pub fn is_false_space(c: char) -> bool {
-    /// What [`text_of`] returns for the no-break space of Latin-1.
+    /// The Latin-1 no-break space (0xA0), as escaped by [`text_of`].
     const LATIN_1: char = '\u{10ffa0}';
     c.is_whitespace() && !c.is_ascii()
         || matches!(c, LATIN_1 | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
@@ -179,7 +180,7 @@ impl Pitfall {
     }
 }
 
-/// Whether a word starts with `#` and is too short to be intended as a password hash.
+/// Whether a word looks like the start of a comment: it begins with `#`, but is too short for an ACL password hash.
 pub fn begins_comment(word: &str) -> bool {
     word.strip_prefix('#').is_some_and(|rest| rest.len() < 32)
 }

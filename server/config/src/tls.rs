@@ -10,12 +10,12 @@ pub struct TlsSettings {
     pub port: u16,
     pub cluster: bool,
     pub replication: bool,
-    /// `http-tls`: whether the HTTP port uses TLS. `None` means that it does if `port` is set.
+    /// `http-tls`: whether the HTTP port uses TLS. With `None` (`auto`), it uses TLS if `tls-port` is set.
     pub http: Option<bool>,
     pub options: TlsOptions,
-    /// `tls-auth-clients-user`: the part of a client's certificate that names its user.
+    /// `tls-auth-clients-user`: the client certificate field that holds the ACL username.
     pub user_name: Option<CertificateName>,
-    /// `tls-auto-reload-interval`: how often the files are checked for changes; 0 for never.
+    /// `tls-auto-reload-interval`: how often the certificate and key files are checked for changes; 0 for never.
     pub reload_seconds: u64,
 }
 
@@ -29,7 +29,7 @@ choices!(Option<CertificateName> {
 });
 
 impl TlsSettings {
-    /// Whether anything uses TLS. Otherwise, the files are not even read.
+    /// Whether TLS is enabled for any kind of connection. If not, the certificate and key files are never read.
     pub fn is_used(&self) -> bool {
         self.port != 0 || self.covers_http() || self.connects_to_others()
     }
@@ -39,7 +39,7 @@ impl TlsSettings {
         self.http.unwrap_or(self.port != 0)
     }
 
-    /// Whether this server opens TLS connections.
+    /// Whether this server uses TLS for outgoing connections.
     pub fn connects_to_others(&self) -> bool {
         self.cluster || self.replication
     }

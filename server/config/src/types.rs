@@ -29,8 +29,8 @@ pub struct BufferLimit {
 }
 
 impl BufferLimit {
-    /// Whether a client whose output buffer has this many bytes must be disconnected. `soft_since_ms` is
-    /// the time when the buffer exceeded the soft limit.
+    /// Whether a client with `bytes` in its output buffer must be disconnected. Updates `soft_since_ms`, which records
+    /// when the buffer went over the soft limit.
     pub fn is_exceeded(&self, bytes: u64, now_ms: i64, soft_since_ms: &mut Option<i64>) -> bool {
         if self.hard_bytes > 0 && bytes > self.hard_bytes {
             return true;
@@ -42,7 +42,7 @@ impl BufferLimit {
         now_ms - *soft_since_ms.get_or_insert(now_ms) > (self.soft_seconds as i64).saturating_mul(1000)
     }
 
-    /// Returns the same limits, but none below `bytes`.
+    /// Returns a copy with each nonzero size limit raised to at least `bytes`.
     pub fn at_least(&self, bytes: u64) -> BufferLimit {
         let raised = |limit: u64| if limit == 0 { 0 } else { limit.max(bytes) };
         BufferLimit { hard_bytes: raised(self.hard_bytes), soft_bytes: raised(self.soft_bytes), ..*self }
@@ -96,7 +96,7 @@ choice_enums! {
         Relaxed = "relaxed",
     }
 
-    /// The clients that may use the commands or parameters that an `enable-*` parameter protects.
+    /// The value of an `enable-*` directive: which clients may use the protected commands or parameters.
     pub enum Access {
         No = "no",
         Yes = "yes",
@@ -122,7 +122,8 @@ choice_enums! {
         Required = "required",
     }
 
-    /// `server-identity`: the fork that Balas presents itself as, and follows where the two disagree.
+    /// `server-identity`: whether Balas presents itself as Redis or Valkey. Where the two behave differently, Balas
+    /// follows the selected server.
     pub enum Identity {
         Redis = "redis",
         Valkey = "valkey",
@@ -155,28 +156,29 @@ choice_enums! {
         NoChannels = "resetchannels",
     }
 
-    /// `sanitize-dump-payload`. Payloads are always checked, but with `No`, INFO does not count them.
+    /// `sanitize-dump-payload`. Payloads are always validated; `No` only stops INFO from counting the checks.
     pub enum Sanitize {
         No = "no",
         Yes = "yes",
         Clients = "clients",
     }
 
-    /// `propagation-error-behavior`: what a replica does if a command of its master fails.
+    /// `propagation-error-behavior`: what a replica does if a command from its master fails.
     pub enum OnPropagationError {
         Ignore = "ignore",
         Panic = "panic" | "panic-on-replicas",
     }
 }
 
-// `json-log-rules`. `None` follows the server that has written the log.
+// `json-log-rules`. `None` replays JSON writes with the semantics of the server that logged them.
 choices!(Option<JsonSemantics> {
     "auto" => None,
     "redis" => Some(JsonSemantics::Redis),
     "valkey" => Some(JsonSemantics::Valkey),
 });
 
-// `rdb-dialect`. `None` keeps the data directory's dialect.
+// `rdb-dialect`: the server version whose file format is written. `None` keeps the format that the data directory
+// already uses.
 choices!(Option<Dialect> {
     "auto" => None,
     "redis-7.0" => Some(Dialect::Redis70),

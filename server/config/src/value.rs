@@ -43,8 +43,8 @@ pub enum Kind {
     Octal(i64, i64),
     Text,
     Choice(Words),
-    /// Words with their own syntax. The function gets the words and the old value, and returns the new value
-    /// in its canonical form.
+    /// A value with its own syntax. The parser takes the arguments and the old value, and returns the new value in
+    /// canonical form.
     Custom(Parser),
 }
 
@@ -77,7 +77,7 @@ pub enum RewriteFormat {
     WordsPerLine(usize),
     /// One line for each save point.
     SavePoints,
-    /// No line if there is no master.
+    /// One line with the master's address, normally omitted if there is no master.
     Master,
 }
 
@@ -190,9 +190,11 @@ impl Param {
         self
     }
 
-    /// Like [`Param::immutable`], but CONFIG SET accepts the current value. Some tools write back the output of `CONFIG
-    /// GET *`, and skip only the immutable parameters of the version that they were written for. If the parameter has
-    /// an alias, this exception applies only to the alias.
+    /// Like [`Param::immutable`], but CONFIG SET accepts the current value as a no-op. If the parameter has an alias,
+    /// this exception applies only to the alias.
+    ///
+    /// This supports tools that write back the output of `CONFIG GET *`: they skip the immutable parameters they know
+    /// about, but not those added in later versions.
     pub const fn constant(mut self) -> Param {
         self.flags.accepts_own_value = true;
         self.immutable()
@@ -223,14 +225,15 @@ impl Param {
         self
     }
 
-    /// Rejects non-default values with the error `refusal`. For unsupported parameters where ignoring the value would
-    /// lose data.
+    /// Rejects non-default values with the error message `refusal`. Use this for an unsupported parameter if ignoring
+    /// its value would lose data.
     pub(crate) const fn only_default(mut self, refusal: &'static str) -> Param {
         self.refusal = Some(refusal);
         self
     }
 
-    /// Lets a boolean also accept keywords added in later versions. A `bool` field treats them as `yes`.
+    /// Lets a boolean parameter also accept `words`, the keywords that later Redis or Valkey versions added. A `bool`
+    /// field treats them as `yes`.
     pub(crate) const fn or_one_of(mut self, words: Words) -> Param {
         self.kind = Kind::Bool(words);
         self
@@ -302,7 +305,7 @@ impl Param {
         }
     }
 
-    /// Parses `words`. Some custom parameters add to the `old` value.
+    /// Parses `words` as a value for this parameter. Some custom parsers merge the result with the `old` value.
     pub fn parse(&self, words: &[String], old: &Value) -> Result<Value, String> {
         let value = self.parse_kind(words, old)?;
         match self.refusal {
@@ -357,7 +360,7 @@ impl Param {
 }
 
 impl Value {
-    /// Requires: the parameter is a number.
+    /// Returns the value as an integer. Panics if the parameter is not numeric.
     pub(crate) fn int(&self) -> i128 {
         match *self {
             Value::Int(n) => n.into(),
@@ -366,7 +369,7 @@ impl Value {
         }
     }
 
-    /// Requires: the parameter is a text, a choice, or has its own syntax.
+    /// Returns the value of a text, choice or custom parameter. Panics if the value is not text.
     pub(crate) fn text(&self) -> &str {
         let Value::Text(text) = self else { unreachable!("the parameter is no text") };
         text
@@ -418,7 +421,7 @@ fn within(n: i64, min: i64, max: i64) -> Result<Value, String> {
     }
 }
 
-/// Returned for sizes that overflow `i64`. No size parameter's range includes it.
+/// The sentinel value for a size that overflows `i64`. It fails the range check of every size parameter.
 const TOO_LARGE: i64 = -1;
 
 /// Like [`parse_bytes`], but returns an `i64` for range checks. Returns -1 if the size is too large.

@@ -1,4 +1,4 @@
-//! The append-only file: the write log on disk.
+//! The append-only file (AOF), which persists the in-memory write log ("the log") to disk.
 //!
 //! ```text
 //!  IO thread, before it replies ─┐               ┌─▶ reply gate: replies up to here may leave
@@ -6,20 +6,20 @@
 //!  `aof` thread, if it may wait ─┘               └─▶ `aof-sync` thread: fsync, once a second
 //! ```
 //!
-//! An IO thread writes the log entries of its batch to the file in one call, and then sends the replies. If
-//! the write could block, the `aof` thread does it, and the replies wait meanwhile. This is the case while
-//! the file is synced or switched, after an error or a slow write, for large writes, and always with
-//! `appendfsync always`.
+//! After running a batch of commands, an IO thread writes their log entries to the file in one call, and then sends the
+//! replies. If the write could block, the `aof` thread performs it instead, and the replies are held in the meantime.
+//! The `aof` thread takes over during an fsync or a file switch, after an error or a slow write, for large writes, and
+//! always with `appendfsync always`.
 //!
 //! **Data loss.** A killed process loses no acknowledged writes, except for up to two seconds of writes made during an
 //! `everysec` sync. If the machine crashes, `appendfsync everysec` loses everything written since the last completed
 //! sync began. `aof-strict-everysec` limits this to two seconds: once the oldest unsynced write reaches that age,
 //! replies to writes wait for the sync.
 //!
-//! A rewrite switches to a new *increment* (an INCR file in Redis), and writes a snapshot of that moment as the new
-//! *base* file.
+//! A rewrite switches to a new *increment* (an INCR file in Redis), and writes a snapshot taken at the switch as the
+//! new *base* file.
 //!
-//! **Order of locks:** `syncing`, then `core`.
+//! **Lock order:** `syncing`, then `core`.
 
 mod mark;
 mod rewrite;
@@ -60,25 +60,27 @@ pub struct Aof {
     snapshots: Arc<Snapshots>,
     replies: ReplyGate,
     core: ComponentMutex<Option<OpenAof>>,
-    /// Held during a sync. The `aof-sync` thread syncs without holding `core`; other threads hold both locks.
+    /// Held during an fsync. The `aof-sync` thread syncs without holding `core`; any other thread that syncs holds both
+    /// locks.
     syncing: ComponentMutex<()>,
     /// Wakes the `aof` thread.
     write_wakeup: WakeSignal,
     /// Wakes the `aof-sync` thread.
     sync_wakeup: WakeSignal,
-    /// Wakes the IO threads that [pause](Aof::pause_for_sync).
+    /// Wakes [paused](Aof::pause_for_sync) IO threads when an fsync completes.
     sync_ended: (Mutex<()>, Condvar),
-    /// The offset up to which the log is synced, plus 1. 0 if no file is open.
+    /// One more than the log offset up to which the AOF is synced, or 0 if no file is open.
     durable: AtomicU64,
-    /// When the AOF last made progress that can release replies, on the steady clock. Used for stall detection.
+    /// The steady-clock time at which the AOF last made progress toward releasing held replies. Used for stall
+    /// detection.
     progress_ms: AtomicI64,
-    /// A rewrite is changing the files, so nothing can be synced.
+    /// Set while a rewrite is switching files. New writes cannot be synced during that time.
     is_switching: AtomicBool,
     /// Number of times a sync was still running two seconds after a write (`aof_delayed_fsync` in INFO).
     pub delayed_syncs: AtomicU64,
     pub mark: SyncMark,
     rewrite: RewriteState,
-    /// The AOF has no base yet. The running rewrite creates it.
+    /// Set while the AOF is waiting for a rewrite to create its first base file.
     waits_for_base: AtomicBool,
     pub last_rewrite_failed: AtomicBool,
     /// The earliest time to retry a failed rewrite, on the steady clock.
@@ -158,9 +160,10 @@ impl Aof {
     }
 
     /// If writes are waiting for the disk, returns the steady-clock time of the last progress. The time can be in the
-    /// future while replies are allowed to run ahead of the file.
+    /// future during the grace period in which replies may be sent before their writes reach the file.
     pub fn stalled_since_ms(&self) -> Option<i64> {
-        // Unless `appendfsync` is `always`, writes are rejected after an error instead of waiting.
+        // An AOF error counts as a stall only with `appendfsync always`. With other policies, writes are rejected
+        // rather than left waiting.
         let waits =
             self.saves.aof_write_ok.load(Ordering::Relaxed) && self.replies.is_shut(self.data.log().end());
         (waits || self.cannot_acknowledge())
@@ -205,8 +208,8 @@ impl Aof {
         self.waits_for_base.load(Ordering::Relaxed) && self.is_rewriting()
     }
 
-    /// Returns the offset up to which a restart would restore the log from the AOF. `None` without an AOF or
-    /// without its first base.
+    /// Returns the log offset up to which writes would survive a restart. Returns `None` if the AOF is closed or has no
+    /// base file yet.
     pub fn durable_offset(&self) -> Option<u64> {
         if self.waits_for_base.load(Ordering::Relaxed) { None } else { self.synced_offset() }
     }
@@ -220,7 +223,7 @@ impl Aof {
         self.synced_offset().is_some()
     }
 
-    /// Whether a write or sync has left the file in an unknown state. Only a rewrite repairs the AOF then.
+    /// Whether a failed write or fsync has left the file in an unknown state, which only a rewrite can repair.
     fn has_failed(&self) -> bool {
         self.core.try_lock().is_some_and(|core| core.as_ref().is_some_and(|core| core.writer.is_poisoned()))
     }
@@ -253,9 +256,9 @@ impl Aof {
         self.finish(proof)
     }
 
-    /// Truncates the log to `offset`, after writing all of it to the AOF.
+    /// Flushes the whole log to the AOF, then truncates the log to `offset`.
     ///
-    /// Requires: the removed part has no writes.
+    /// Requires: the log contains no write commands after `offset`.
     pub fn go_back_to(&self, proof: ExclusiveProof<'_>, offset: u64) -> io::Result<()> {
         assert!(offset <= self.data.log().end(), "the log cannot go back to a later offset");
         let (_idle, mut core) = self.lock_idle();

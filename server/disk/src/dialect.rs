@@ -17,11 +17,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Default)]
 pub struct DirDialect {
     found: OnceLock<Dialect>,
-    /// The dialect of the last file written, if its data required a newer one than the directory's.
+    /// The dialect of the last file written, if its data required a newer dialect than the node normally uses.
     exceeded_by: Mutex<Option<Dialect>>,
     last_producer: Mutex<Option<Dialect>>,
-    /// Set once this process has loaded or written an AOF base that does not identify Balas as the writer of the
-    /// commands after it.
+    /// Whether JSON writes in the AOF must be marked with their semantics. Set once this process loads or writes an AOF
+    /// base that does not identify Balas as the writer of the subsequent commands.
     needs_json_marks: AtomicBool,
 }
 
@@ -57,7 +57,8 @@ impl DirDialect {
         })
     }
 
-    /// Returns the fork (Redis or Valkey) whose RDB types are used for data that their common types cannot represent.
+    /// Returns the fork (Redis or Valkey) whose RDB types to use when the types shared by both cannot represent a
+    /// value.
     pub fn fork(&self, settings: &Settings) -> Fork {
         self.get(settings).fork().unwrap_or(match settings.identity {
             Identity::Redis => Fork::Redis,
@@ -65,7 +66,8 @@ impl DirDialect {
         })
     }
 
-    /// Returns the dialect for a new file. Data is never omitted, so this may be newer than the directory's dialect.
+    /// Returns the dialect for a new file. If the node's usual dialect cannot represent all the data, returns a newer
+    /// one rather than omit anything.
     pub(crate) fn for_file(&self, settings: &Settings, keyspace: &Keyspace) -> Dialect {
         let own = self.get(settings);
         let dialect = own.or_newer(Features::of_dataset(keyspace), self.fork(settings));
@@ -83,8 +85,8 @@ impl DirDialect {
     }
 }
 
-/// Warns, at most once per minute, if a value is written in an encoding that crashes newer Redis and Valkey versions.
-/// The encoding that they expect is used only when the reader is known to need it.
+/// Warns, at most once per minute, if a stream is written with listpack back-lengths that crash newer Redis and Valkey
+/// versions. Balas writes the encoding that those versions expect only when it knows that the reader needs it.
 pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: Backlens) {
     const INTERVAL_MS: i64 = 60_000;
     static WARNED_AT_MS: Mutex<Option<i64>> = Mutex::new(None);

@@ -17,7 +17,7 @@ pub enum EntryError {
     Database(u64),
     #[error("Duplicated key '{}' found in RDB file", String::from_utf8_lossy(.0))]
     DuplicateKey(Vec<u8>),
-    /// A library of functions does not compile. Contains the error of the script engine.
+    /// A function library failed to compile. Contains the script engine's error message.
     #[error("{}", String::from_utf8_lossy(.0))]
     Library(Vec<u8>),
 }
@@ -118,7 +118,7 @@ impl LoadError {
         matches!(self, LoadError::NotRehearsed { .. } | LoadError::NotApplied { kind: ErrorKind::Memory, .. })
     }
 
-    /// Whether the AOF may load with another `rename-command`, `json-log-rules` or `databases`.
+    /// Whether the AOF might load with different `rename-command`, `json-log-rules` or `databases` settings.
     pub fn may_depend_on_settings(&self) -> bool {
         matches!(
             self,

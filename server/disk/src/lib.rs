@@ -48,7 +48,7 @@ pub struct Disk {
     snapshots: Arc<snapshot::Snapshots>,
     saves: Arc<saves::SaveState>,
     old_files: old_files::OldFiles,
-    /// Set only by `check-config`.
+    /// A filter for the keys loaded from RDB files. Set only by `check-config`.
     pub key_filter: OnceLock<KeyFilter>,
 }
 

@@ -53,7 +53,7 @@ impl OldFileSet {
     }
 }
 
-/// The totals of the preserved sets, for INFO.
+/// The number and total size of the preserved sets, for INFO.
 #[derive(Clone, Copy, Default)]
 pub struct Preserved {
     pub sets: u64,
@@ -69,12 +69,13 @@ pub(crate) struct OldFiles {
 }
 
 impl Disk {
-    /// Returns the totals as of the last [`Disk::expire_old_files`] or change. Does not wait for the disk.
+    /// Returns the cached totals without accessing the disk. They are refreshed by [`Disk::expire_old_files`] and
+    /// whenever the sets change.
     pub fn preserved(&self) -> Preserved {
         *self.old_files.totals.lock()
     }
 
-    /// Calls `change` while no other thread changes the sets, and updates their totals.
+    /// Calls `change` while holding the lock on the sets, then refreshes the cached totals.
     fn change_sets<R>(&self, change: impl FnOnce(&Settings) -> R) -> R {
         let settings = self.config.settings_shared();
         let _changing = self.old_files.changing.lock();
@@ -89,8 +90,8 @@ impl Disk {
         result
     }
 
-    /// Saves the dataset and waits for the save, if there are unsaved changes and the node persists only through save
-    /// points.
+    /// Brings the RDB file up to date before it is preserved, blocking until the save finishes. Does nothing unless
+    /// there are unsaved changes and the node persists only through save points.
     pub fn save_before_keeping(&self) {
         let settings = self.config.settings_shared();
         let is_saved = self.data.changes() == self.saves.changes_at_save.load(Ordering::Relaxed);
@@ -107,7 +108,7 @@ impl Disk {
         }
     }
 
-    /// Sets the data files aside. Returns their directory, or `None` if there are no files.
+    /// Preserves the current data files as a set. Returns the set's directory, or `None` if there are no data files.
     pub fn keep_old_files(
         &self,
         proof: ExclusiveProof<'_>,
@@ -129,7 +130,7 @@ impl Disk {
         let (own, kept) =
             (settings.dir.join(&settings.dbfilename), newest(&settings).join(&settings.dbfilename));
         if is_same_file(&own, &kept) {
-            // If the removal fails, the next save replaces the file.
+            // Ignore errors: the next save replaces the file anyway.
             let _ = fs::remove_file(own);
         }
     }
@@ -172,12 +173,12 @@ fn number_newest(settings: &Settings) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the paths of the RDB file and of the files of the AOF, relative to `dir`.
+/// Returns the paths of the existing RDB and AOF files, relative to `dir`.
 fn data_files(settings: &Settings, dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut names = vec![PathBuf::from(&settings.dbfilename)];
     let aof = aof_names(settings);
     if settings.appendonly {
-        // An AOF of Redis 6 is a single file.
+        // Also look for a single-file AOF, as written by Redis 6.
         names.push(PathBuf::from(&aof.file));
     }
     if settings.appendonly && dir.join(&aof.dir).exists() {
@@ -197,7 +198,8 @@ fn data_files(settings: &Settings, dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(names)
 }
 
-/// Returns the relative paths of all files in a set except its markers, whichever settings they were written with.
+/// Returns the relative paths of all files in a set except its markers, regardless of the currently configured file
+/// names.
 fn files_of_set(set: &Path) -> io::Result<Vec<PathBuf>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(set)? {
@@ -270,7 +272,8 @@ fn newest(settings: &Settings) -> PathBuf {
     settings.dir.join(format!("replaced-data-{}", settings.own_port()))
 }
 
-/// The name of a set while it is created or deleted, so that a crash leaves no partial set.
+/// Returns the temporary path that a set has while it is being created or deleted, so that a crash never leaves a
+/// partial set under a regular name.
 fn temporary(settings: &Settings) -> PathBuf {
     newest(settings).with_extension("tmp")
 }

@@ -25,11 +25,11 @@ pub struct SaveState {
     /// The value of [`Dataset::changes`](store::Dataset::changes) at the last save.
     pub(crate) changes_at_save: AtomicU64,
     pub(crate) saving: AtomicBool,
-    /// BGSAVE SCHEDULE waits for an AOF rewrite.
+    /// Set while a save requested by BGSAVE SCHEDULE is waiting for an AOF rewrite to finish.
     pub(crate) save_scheduled: AtomicBool,
     /// The number of keys in the last RDB file that was loaded.
     pub(crate) loaded_keys: AtomicU64,
-    /// The number of expired keys in that file.
+    /// The number of expired keys in the last RDB file that was loaded.
     pub(crate) loaded_expired: AtomicU64,
     pub(crate) saves: AtomicU64,
     pub(crate) loading: LoadProgress,
@@ -43,7 +43,7 @@ pub struct SaveState {
 #[derive(Default)]
 pub struct LoadProgress {
     pub(crate) began_ms: AtomicI64,
-    /// 0 if the size is unknown.
+    /// The size of the input, or 0 if unknown.
     pub(crate) total_bytes: AtomicU64,
     pub(crate) loaded_bytes: AtomicU64,
     /// The memory usage of the server that wrote the file, or 0 if unknown.
@@ -89,7 +89,7 @@ impl SaveState {
         self.saving.load(Ordering::Acquire)
     }
 
-    /// Asks for a BGSAVE, which [`Disk::start_scheduled_save`] starts.
+    /// Schedules a BGSAVE for [`Disk::start_scheduled_save`] to start later.
     pub fn schedule(&self) {
         self.save_scheduled.store(true, Ordering::Relaxed);
     }
@@ -113,7 +113,7 @@ impl SaveState {
         self.dump_point.lock().clone()
     }
 
-    /// Whether writes fail because a save or an AOF write has failed.
+    /// Whether client writes must be rejected because a save or an AOF write has failed.
     pub fn refuses_writes(&self, settings: &Settings) -> bool {
         let save_failed = settings.stop_writes_on_bgsave_error
             && !settings.save.is_empty()
@@ -145,7 +145,7 @@ impl SaveState {
     }
 }
 
-/// Whether an RDB file exists, and has a key or a function.
+/// Whether the RDB file at `path` exists and contains at least one key or function library.
 pub fn has_data(path: &str) -> bool {
     let Ok(file) = File::open(path) else { return false };
     let mut reader = Reader::new(file, ReadOptions::default());
@@ -171,7 +171,7 @@ fn point_in(path: &str) -> Option<Term> {
 }
 
 impl Disk {
-    /// CONFIG RESETSTAT.
+    /// Resets the persistence counters, for CONFIG RESETSTAT.
     pub fn reset_stats(&self) {
         for counter in [&self.saves.saves, &self.aof.rewrites, &self.aof.delayed_syncs] {
             counter.store(0, Ordering::Relaxed);
@@ -201,7 +201,7 @@ impl Disk {
     }
 
     fn may_try_save(&self) -> bool {
-        /// The delay after a failed save.
+        /// The delay before retrying a failed save.
         const RETRY_MS: i64 = 5_000;
         let has_waited = clock::steady_ms() - self.saves.last_try_ms.load(Ordering::Relaxed) > RETRY_MS;
         (has_waited || self.saves.last_bgsave_ok.load(Ordering::Relaxed))
@@ -214,7 +214,7 @@ impl Disk {
         self.snapshots.start_save();
     }
 
-    /// Checks the save points. Runs about once a second.
+    /// Starts an AOF rewrite or a save if one is due. Runs about once a second.
     pub fn cron(&self, settings: &Settings, now_ms: i64) {
         self.aof.cron(settings);
         let saves = &self.saves;

@@ -50,10 +50,10 @@ use store::{Dataset, Throttle};
 use threads::SoleAccess;
 use writer::SnapshotWriter;
 
-/// A job of the `snapshot` thread: a BGSAVE, an AOF rewrite or a full sync.
+/// A job for the `snapshot` thread, such as a BGSAVE, an AOF rewrite or a full sync.
 type Job = Box<dyn FnOnce(&Disk) + Send>;
 
-/// The jobs of the `snapshot` thread, and their progress.
+/// Queues jobs for the `snapshot` thread and tracks their progress.
 pub struct Snapshots {
     data: Arc<Dataset>,
     config: Arc<Config>,
@@ -63,16 +63,16 @@ pub struct Snapshots {
     scripts: Arc<Scripts>,
     saves: Arc<SaveState>,
     queue: Mutex<Option<mpsc::Sender<Job>>>,
-    /// The running BGSAVE is not needed any more, and must not replace the RDB file.
+    /// Set when the running BGSAVE is no longer needed and must not replace the RDB file.
     save_cancelled: AtomicBool,
     /// Set by BGSAVE CANCEL. Unlike `save_cancelled`, this also applies to a BGSAVE that is still queued.
     save_withdrawn: AtomicBool,
-    /// True when the process is ending. After that, no RDB file may be created or renamed. A thread holds the lock
-    /// while it creates or renames one.
+    /// Set when the process is exiting, after which no RDB file may be created or renamed. Threads hold this lock while
+    /// they create or rename an RDB file.
     ended: Mutex<bool>,
     /// The running background snapshots: at most one full snapshot, which has an ID, plus any for slot migrations.
     running: Mutex<Vec<(Option<SnapshotId>, Arc<KeyCollector>)>>,
-    /// A job is running.
+    /// Whether the `snapshot` thread is running a job.
     busy: AtomicBool,
     is_writing_alone: AtomicBool,
     /// The number of snapshots since startup.
@@ -107,7 +107,7 @@ impl Snapshots {
         }
     }
 
-    /// Whether a new job has to wait for another one.
+    /// Whether the `snapshot` thread is running a job, so that a new job would have to wait.
     pub fn is_busy(&self) -> bool {
         self.busy.load(Ordering::Relaxed)
     }
@@ -128,8 +128,10 @@ impl Snapshots {
         !running.is_empty() && running.iter().all(|(_, collector)| collector.is_closed())
     }
 
-    /// Remeasures the memory that running snapshots retain for large values. Returns the usage that counted toward
-    /// `maxmemory` when the call began. A later reading would include data that commands copied in the meantime.
+    /// Remeasures the memory that running snapshots retain for large values, which does not count toward `maxmemory`.
+    ///
+    /// Returns the usage that does count, corrected by the new measurement. Usage is sampled at the start of the call,
+    /// because a later sample would include data that commands copied during the measurement.
     pub fn measure(&self) -> u64 {
         let guessed_bytes = UNMEASURED.bytes();
         let running = self.running.lock().clone();
@@ -163,7 +165,7 @@ impl Snapshots {
         self.running.lock().retain(|(_, other)| !Arc::ptr_eq(other, collector));
     }
 
-    /// Whether commands wait for a snapshot, as during SAVE.
+    /// Whether a foreground snapshot, such as SAVE, is blocking commands.
     pub fn is_writing_alone(&self) -> bool {
         self.is_writing_alone.load(Ordering::Relaxed)
     }
@@ -176,7 +178,7 @@ impl Snapshots {
     /// Adds a job to the queue of the `snapshot` thread.
     pub fn submit(&self, job: impl FnOnce(&Disk) + Send + 'static) {
         if let Some(queue) = &*self.queue.lock() {
-            // Fails only if the process is ending.
+            // Ignore the error: sending fails only if the process is exiting.
             let _ = queue.send(Box::new(job));
         }
     }
@@ -210,17 +212,18 @@ struct SnapshotContext {
     restore_note: Option<Vec<u8>>,
     dictionary: Option<DictionaryContent>,
     collector: Arc<KeyCollector>,
-    /// The number of keys. `None` while another thread loads the dataset.
+    /// The expected number of keys, or `None` if another thread is loading the dataset.
     keys: Option<usize>,
 }
 
-/// How a snapshot gets its keys.
+/// How a snapshot traverses the keyspace.
 enum TraversalMode<'w> {
     /// The snapshot has no keys.
     None,
-    /// Commands continue, and save a slot before they change it. The walk stops when `is_wanted` returns false.
+    /// A background traversal. Commands keep running, and capture unvisited keys before changing them. The traversal
+    /// stops when `is_wanted` returns false.
     BesideCommands { id: SnapshotId, is_wanted: &'w dyn Fn() -> bool },
-    /// No commands run, so this works even while the `snapshot` thread is in the middle of another snapshot.
+    /// A foreground traversal while no commands run. It works even if a background snapshot is in progress.
     Alone,
 }
 
@@ -241,11 +244,12 @@ impl Snapshots {
     ) -> io::Result<W> {
         let mut exclusive = self.gate.enter_exclusive();
         let paused_at = clock::monotonic();
-        // Must precede `begin`: this locks slots, and `begin` may return guards that come later in the lock order.
+        // Choose the encoding before calling `begin`: `encoding_for` locks slots, and `begin` may return guards for
+        // locks that come later in the lock order.
         let encoding = self.encoding_for(format);
         let begun = begin(&mut exclusive)?;
         let moment = self.moment(&exclusive.proof().into(), format, encoding, self.progress.clone());
-        // From now on, commands save a slot before they change it.
+        // From here on, commands capture unvisited keys for the snapshot before changing them.
         let id = self.data.keyspace().begin_snapshot(moment.collector.clone());
         let id = id.ok_or_else(|| io::Error::other("another snapshot is running"))?;
         self.running.lock().push((Some(id), moment.collector.clone()));
@@ -268,7 +272,7 @@ impl Snapshots {
         result
     }
 
-    /// Like [`Snapshots::take`], while no command can change the dataset.
+    /// Like [`Snapshots::take`], but runs in the foreground, while no command can change the dataset.
     fn take_alone(&self, sole: &SoleAccess<'_>, format: &SnapshotFormat, out: impl Write) -> io::Result<()> {
         self.is_writing_alone.store(true, Ordering::Relaxed);
         // Use a separate `Progress`, because INFO may be reporting on a background snapshot.
@@ -338,7 +342,7 @@ impl Snapshots {
             TraversalMode::BesideCommands { id, is_wanted } => {
                 let mut throttle = Throttle::new(self.gate.threads());
                 let mut result = Ok(());
-                // Saves the slots that commands have not saved. After each one, the closure writes the queue.
+                // Capture the keys that commands have not already captured, writing out the queue after each step.
                 keyspace.walk_snapshot(id, || {
                     result = write_queue(is_wanted, &mut || _ = throttle.pause_if_due());
                     if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

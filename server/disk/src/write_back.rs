@@ -7,8 +7,8 @@ use std::os::fd::AsFd;
 
 const STEP_BYTES: i64 = 1 << 20;
 
-/// Drops a file's cached pages in steps. Deleting the file would drop them all in one call, occupying a core for
-/// milliseconds.
+/// Evicts a file from the page cache in small steps. Otherwise, deleting the file would evict all its pages in one
+/// system call, occupying a core for milliseconds.
 pub(crate) fn drop_cache(file: &File, mut between_steps: impl FnMut()) {
     for step in 0..file.metadata().map_or(0, |metadata| metadata.len()) as i64 / STEP_BYTES {
         drop_cached_pages(file, step * STEP_BYTES, STEP_BYTES);

@@ -20,7 +20,7 @@ impl ShardRequest for Aggregation {
     }
 
     fn node_options(settings: &Settings) -> NodeOptions {
-        // The default, 2^31, overflows `i32` and means no limit.
+        // Treat values that overflow `i32`, including the default of 2^31, as no limit.
         let max = i32::try_from(settings.search_max_aggregate_results).ok();
         NodeOptions { max_results: max.and_then(|max| max.try_into().ok()), ..pattern_options(settings) }
     }
@@ -46,7 +46,8 @@ impl ShardRequest for Aggregation {
             let has_changed = || written.may_contain(key) || access.has_skipped(live, key);
             if searches.read_key(query, key, access, |source| read(source, has_changed()))?.is_none() {
                 lacks_keys.set(true);
-                // The key may have migrated, so let the target, which is queried later, count it.
+                // The key may have migrated. Remove it from the counted keys, so that the migration target, which is
+                // queried later, can count it.
                 if let Some(scope) = scope {
                     scope.counted.borrow_mut().remove(key);
                 }
@@ -77,8 +78,8 @@ impl SearchService {
         if let Some(rounds) = query.request.rounds {
             match self.aggregate_in(rounds, query, place) {
                 Ok(Some(table)) => return Ok(table),
-                // Two rounds (select, then load) failed, so fall back to one. A single round is correct despite
-                // concurrent writes, and works with older nodes.
+                // The two-round plan (select keys, then load their fields) failed. Fall back to a single round, which
+                // is correct despite concurrent writes and works with older nodes.
                 Ok(None) | Err(SearchError::Refused { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -99,7 +100,7 @@ impl SearchService {
         Ok(query.request.finish_rounds(rounds, [selected, loaded], random::seed(), is_timed_out)?)
     }
 
-    /// Returns the hits of SEARCH and of VSIM.
+    /// Runs the SEARCH and VSIM clauses of FT.HYBRID, and returns their hits in that order.
     pub fn search_both(&self, query: &Query<HybridSearch>, place: SearchTarget) -> Result<[Hits; 2]> {
         let [text, vector] = query.request.searches.clone();
         Ok([self.search(&query.other(text)?, place)?, self.search(&query.other(vector)?, place)?])

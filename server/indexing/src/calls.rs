@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection that was not used for this long is closed.
+/// How long a pooled connection may stay idle before it is closed.
 pub(crate) const IDLE_MAX_MS: i64 = 30_000;
 
 /// The node that a call goes to.
@@ -28,7 +28,7 @@ struct Callee<'p> {
 /// A command that has been sent, and whose reply has not been read.
 pub(crate) struct PendingCall<'p> {
     callee: Callee<'p>,
-    /// The host and the port.
+    /// The node's address, as `host:port`.
     name: String,
     socket: io::Result<Socket>,
     /// A copy of the command for a retry. Set if a pooled connection was used, because the peer may have closed it.
@@ -87,7 +87,7 @@ impl Callee<'_> {
         peer.value().map(|value| (peer.into_parts().0, value))
     }
 
-    /// Whether the node has failed, or another one has taken its slots since the call began.
+    /// Whether the node has failed, or has lost all its slots since the call began.
     fn is_lost(&self) -> bool {
         let (Some(before), Some(now)) = (&self.routing, self.searches.routing()) else { return true };
         let has_slots = |routing: &Routing| {
@@ -115,8 +115,8 @@ impl PendingCall<'_> {
             }
             _ => SearchError::Silent { address: name.clone(), error },
         })?;
-        // Drop the connection after an error, so that the next call authenticates again: `masterauth` may have been
-        // corrected.
+        // Return the connection to the pool, except after an error other than TRYAGAIN. Reconnecting makes the next
+        // call authenticate again, in case `masterauth` has been corrected.
         if value.error().is_none_or(|text| text.starts_with("TRYAGAIN")) {
             callee.searches.idle.put(&name, socket);
         }

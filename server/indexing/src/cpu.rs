@@ -1,4 +1,4 @@
-//! The CPU time of a search on all nodes.
+//! Measures the total CPU time that a search uses across all nodes.
 
 use std::cell::Cell;
 
@@ -6,7 +6,7 @@ thread_local! {
     static NANOS_OF_OTHER_NODES: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Returns this thread's CPU time, excluding time spent on indexing that was charged to the writing users.
+/// Returns this thread's CPU time, excluding indexing time that was charged to the users whose writes caused it.
 fn thread_cpu_nanos() -> u64 {
     os::clock::thread_cpu_nanos() - store::nanos_charged_to_writers()
 }

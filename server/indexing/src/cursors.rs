@@ -15,7 +15,7 @@ use store::LiveIndex;
 const DEFAULT_COUNT: usize = 1000;
 /// The minimum number of keys loaded per batch, because FILTER may drop most of them.
 const KEYS_MIN: usize = 32;
-/// Some clients store the ID in a signed 32-bit integer.
+/// The largest cursor ID, chosen because some clients store the ID in a signed 32-bit integer.
 const ID_MAX: u64 = i32::MAX as u64;
 
 pub(crate) type Cursors = Mutex<BTreeMap<u64, Cursor>>;
@@ -29,7 +29,7 @@ pub struct CursorOwner {
 }
 
 pub struct Cursor {
-    /// 0 until the cursor is first stored.
+    /// The cursor ID, or 0 until the cursor is first stored.
     id: u64,
     index: Vec<u8>,
     user: CursorOwner,
@@ -91,11 +91,11 @@ impl PendingDocuments {
             let whole = query.other::<Aggregation>(self.args.clone())?.request;
             rows = whole.finish_page([selected, rows], is_opening, is_timed_out)?;
         }
-        // Every load parses the arguments again. To amortize that, size the batch to yield about as many bytes as the
-        // arguments.
+        // Every load parses the arguments again. To amortize that cost, size the next batch so that its rows take about
+        // as many bytes as the arguments do.
         let bytes = rows.shrink().max(documents.iter().map(Vec::len).sum()).max(1);
         self.batch = KEYS_MIN.max(documents.len() * self.args_bytes() / bytes);
-        // Only the first page has a total.
+        // Discard this batch's result count: only the cursor's first page reports a total.
         rows.start_page();
         Ok(rows)
     }
@@ -160,7 +160,8 @@ impl SearchService {
         };
         let Some(rounds) = query.request.plan_pages() else { return with_rows() };
         match with_documents(rounds.select_args(&query.args), Some(rounds)) {
-            // Older nodes do not support two-round aggregation.
+            // Older nodes reject two-round aggregation (select, then load). Fall back to selecting plain keys if the
+            // query allows it, or else load all rows now.
             Err(SearchError::Refused { .. }) => {
                 query.request.args_for_keys.clone().map_or_else(with_rows, |args| with_documents(args, None))
             }
@@ -168,8 +169,8 @@ impl SearchService {
         }
     }
 
-    /// Returns the next page and the cursor ID. A short page closes the cursor, and returns ID 0. An error also closes
-    /// the cursor, unless it is one that cluster clients retry.
+    /// Returns the next page and the cursor ID. If the page is not full, closes the cursor and returns ID 0. An error
+    /// also closes the cursor, unless it is a transient cluster error that clients retry.
     pub fn read_cursor<Q>(
         &self,
         mut cursor: Cursor,
@@ -249,7 +250,7 @@ impl SearchService {
         cursors.remove(&id).filter(is_valid)
     }
 
-    /// Removes the cursors that were idle for too long or whose index is gone, and returns their number.
+    /// Removes cursors that have been idle for too long or whose index no longer exists. Returns the number removed.
     pub fn expire_cursors(&self) -> usize {
         let mut cursors = self.cursors.lock();
         let indexes = self.data.indexes().current();

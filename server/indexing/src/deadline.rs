@@ -12,13 +12,13 @@ pub struct Deadline {
 }
 
 impl Deadline {
-    /// 0 means no deadline.
+    /// Creates a deadline `timeout_ms` from now. A value of 0 means no timeout.
     pub fn after(timeout_ms: u64) -> Deadline {
         let timeout_ms = i64::try_from(timeout_ms).ok().filter(|&ms| ms > 0);
         Deadline { at_ms: timeout_ms.map(|ms| clock::steady_ms().saturating_add(ms)), client: None }
     }
 
-    /// Like [`Deadline::after`], but it also passes when the client disconnects.
+    /// Like [`Deadline::after`], but the deadline also expires when the client disconnects.
     pub fn of_client(session: &mut Session, timeout_ms: u64) -> Deadline {
         Deadline { client: Some(session.presence()), ..Deadline::after(timeout_ms) }
     }

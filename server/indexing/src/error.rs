@@ -17,7 +17,8 @@ pub enum SearchError {
     /// The queried node lacks the index, or has a different version of it.
     #[error("NOINDEX This node has a different definition of the index")]
     OtherIndex,
-    /// The message must match Redis Stack exactly, because client libraries compare it.
+    /// The index to drop does not exist. The message must match Redis Stack exactly, because client libraries check for
+    /// it.
     #[error("Unknown Index name")]
     NothingToDrop,
     #[error("OOM The index is not complete, because the used memory is above 'maxmemory'")]

@@ -20,7 +20,7 @@ impl Query {
 }
 
 impl SearchService {
-    /// Returns the page of FT.SEARCH.
+    /// Runs FT.SEARCH and returns the requested page of hits.
     pub fn search(&self, query: &Query, place: SearchTarget) -> Result<Hits> {
         if let SearchTarget::Here(access) = place {
             return self.search_here(query, None, access);

@@ -9,8 +9,8 @@
 //!               (in a cluster)               ╰─ peers: FT._SHARD ─▶ local  ─╯
 //! ```
 //!
-//! The `search` and `gather` pools are separate, so that nodes waiting for each other cannot exhaust the threads that
-//! answer.
+//! The `search` and `gather` pools are separate to prevent deadlock: searches that wait for other nodes cannot use up
+//! the threads that answer those nodes' requests.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod error;
@@ -65,7 +65,8 @@ type Result<T> = std::result::Result<T, SearchError>;
 const GATHER_THREADS_MAX: usize = 32;
 /// How often the indexer checks all indexes for expired keys, and for scans that ran out of memory.
 const INDEXER_TICK: Duration = Duration::from_secs(1);
-/// How long the indexer lets changes accumulate after it has done work. Otherwise, every write would have to wake it.
+/// How long the indexer sleeps after catching up, to let changes accumulate. Without this delay, every write would have
+/// to wake it.
 const INDEXER_BATCH_DELAY: Duration = Duration::from_millis(1);
 /// The number of steps that the indexer spends on one index before moving to the next.
 const INDEXER_STEPS: usize = 32;
@@ -80,7 +81,7 @@ pub struct SearchService {
     cluster: Option<Arc<Cluster>>,
     searching: Pool,
     gathering: Pool,
-    /// The pool that catches up lagging indexes while writing clients are blocked on them.
+    /// The pool that brings lagging indexes up to date while the clients that wrote to them are blocked.
     helping: Pool,
     tls: Arc<Tls>,
     idle: IdleConnections<Socket>,
@@ -181,7 +182,7 @@ impl SearchService {
         }
     }
 
-    /// Does one step of background work. Returns false if there was none.
+    /// Performs one step of background work on `index`. Returns false if there was nothing to do.
     fn work_on(&self, index: &LiveIndex) -> bool {
         self.data.merge_segments(index) | self.data.refresh_stale_keys(index) | index.apply_some(u64::MAX)
             || !self.data.lacks_memory_for(index)
@@ -189,8 +190,8 @@ impl SearchService {
             || !self.data.indexes().has_loaded_graphs() && index.update_graph()
     }
 
-    /// Returns a request that blocks a writer while another thread [catches up the lagging
-    /// indexes](Dataset::help_indexes).
+    /// Returns a request that blocks a writing client while another thread [updates](Dataset::help_indexes) the lagging
+    /// indexes.
     pub fn await_indexes(self: &Arc<Self>, lagging: Vec<Weak<LiveIndex>>, session: &Session) -> ConnRequest {
         let searches = self.clone();
         let client = session.id();
@@ -226,7 +227,8 @@ impl SearchService {
         let client = session.id();
         let thread = session.thread();
         let pool = if reach == JobKind::ThisNode { &self.searching } else { &self.gathering };
-        // A job without an index changes the catalog or deletes keys, and a later WAIT must cover that.
+        // Treat a job without an index as a write, so that a later WAIT covers it. Such jobs change the index catalog
+        // or delete keys.
         let writes = index.is_none();
         // A CPU-limited user gets separate queues, so that other users do not wait behind that user's searches.
         let user = session

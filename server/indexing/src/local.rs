@@ -16,7 +16,7 @@ use store::{IndexAccess, LiveIndex, RequiredFields, WrittenKeys, with_source};
 pub(crate) const MAX_RETRIES: usize = 2;
 /// The number of hits to read before letting commands that need exclusive access run.
 const STEP_HITS: usize = 64;
-/// FT.INFO waits this long for pending changes.
+/// How long FT.INFO waits for pending changes to be indexed.
 const STATS_TIMEOUT_MS: u64 = 100;
 
 impl ShardRequest for Request {
@@ -65,7 +65,8 @@ impl ShardRequest for Request {
 impl SearchService {
     /// Searches an index and loads the hits' content. The returned content always matches the query.
     ///
-    /// With a scope, returns every hit that could be on the merged page. Without one, returns the final page.
+    /// With a `scope`, this is one shard's part of a cluster-wide search, and returns every hit that could appear on
+    /// the merged page. Without a `scope`, returns the final page.
     pub(crate) fn search_here(
         &self,
         query: &Query,
@@ -113,7 +114,7 @@ impl SearchService {
         self.read_key(query, key, access, |source| Document::extract(&query.index.definition, source)).ok()?
     }
 
-    /// Calls `read` under the lock of the slot. Returns `None` if the key is gone.
+    /// Calls `read` on the key's value while holding its slot's lock. Returns `None` if the key no longer exists.
     pub(crate) fn read_key<Q, T>(
         &self,
         query: &Query<Q>,
@@ -156,7 +157,8 @@ impl SearchService {
         self.catch_up(&query.index, fields, scope, access, &query.deadline)
     }
 
-    /// Like [`Dataset::catch_up`](store::Dataset::catch_up), but it does not build a new index beyond `maxmemory`.
+    /// Like [`Dataset::catch_up`](store::Dataset::catch_up), but fails if building a new index would exceed
+    /// `maxmemory`.
     fn catch_up(
         &self,
         index: &LiveIndex,
@@ -183,7 +185,8 @@ impl SearchService {
         os::memory::as_data(catch_up).ok_or_else(error)
     }
 
-    /// Indexes the backlog on a pool thread. The client must block with [`Wait::Backlog`](session::Wait::Backlog).
+    /// Applies an index's pending changes on a pool thread. The client must block with
+    /// [`Wait::Backlog`](session::Wait::Backlog).
     pub fn clear_backlog(self: &Arc<Self>, index: Arc<LiveIndex>, session: &mut Session) -> Result<()> {
         let deadline = Deadline::of_client(session, 0);
         self.submit(JobKind::ThisNode, Some(&index.clone()), session, move |searches, _| {
@@ -226,7 +229,8 @@ impl SearchService {
         }
     }
 
-    /// Reads the content of hits that were found in a snapshot. Returns for each whether it still matches the query.
+    /// Loads the current content of hits found in an index snapshot. Returns one flag per hit, which is true if the key
+    /// still matches the query.
     fn load(
         &self,
         query: &Query,
@@ -268,14 +272,14 @@ impl SearchService {
     pub fn stats_here(&self, live: &LiveIndex, access: IndexAccess) -> (Stats, f64) {
         let result =
             self.catch_up(live, RequiredFields::All, None, access, &Deadline::after(STATS_TIMEOUT_MS));
-        // Clients treat 1 as "fully indexed", so stay below it while earlier writes are still queued.
+        // Cap the fraction at 0.99 while earlier writes are still queued, because clients treat 1 as "fully indexed".
         let most = if result.is_ok() { 1.0 } else { 0.99 };
         (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned().min(most))
     }
 
     /// Returns all keys in an index.
     ///
-    /// Requires: exclusive access, and no slot is locked.
+    /// Requires: the caller has exclusive access to the dataset and holds no slot lock.
     pub fn indexed_keys(&self, live: &LiveIndex) -> Vec<Box<[u8]>> {
         self.data.catch_up(live, RequiredFields::All, IndexAccess::Exclusive, &|| false);
         live.read(&|| false, |index| index.keys().map(Box::from).collect()).unwrap_or_default()

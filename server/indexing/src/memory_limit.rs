@@ -7,7 +7,8 @@ use os::memory;
 use os::work_memory::SEARCHES;
 use std::cell::Cell;
 
-/// Searches below this size never fail for lack of memory, so a large search cannot starve them.
+/// A search that uses at most this much memory is exempt from the limits, so that large searches cannot starve small
+/// ones.
 const SMALL_BYTES: u64 = 1 << 20;
 /// The minimum for automatic limits. Only an explicit `search-max-memory` can be lower.
 const MIN_BYTES: u64 = 32 << 20;
@@ -28,7 +29,7 @@ pub struct MemoryLimit {
 }
 
 impl MemoryLimit {
-    /// `reply_bytes` is the longest reply that the client may get.
+    /// Computes the limits for one search. `reply_bytes` is the maximum reply size allowed for the client.
     pub fn new(settings: &Settings, reply_bytes: usize) -> MemoryLimit {
         let usable_bytes = Container::own().last_limit_bytes().unwrap_or_else(system_memory_bytes);
         let limits = [usable_bytes / DEFAULT_DIVISOR, settings.maxmemory_bytes];

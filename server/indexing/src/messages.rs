@@ -11,8 +11,9 @@
 //!
 //! `balas restore` uses TEMPORARY and DEFINITION. `question` is the kind of request, such as SEARCH or AGGREGATE.
 //!
-//! An empty `slots` selects the receiver's own slots. The listed keys are excluded. The pattern count is -1 if the user
-//! may read all keys. `nanos` is the CPU time spent on the response. Older releases neither send nor read it.
+//! An empty `slots` selects the receiver's own slots. The keys listed in the request are excluded from the search. The
+//! patterns are the user's ACL key patterns; their count is -1 if the user may read all keys. `nanos` is the CPU time
+//! spent on the response, which older releases neither send nor read.
 
 use crate::cpu;
 use crate::question::{KeySet, Query, ShardRequest};

@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The thread limit is sized to let this many lanes run at full concurrency.
+/// The number of lanes (job queues) that can run at full concurrency before the pool reaches its thread limit.
 const FULL_LANES: usize = 8;
 /// A job that has run this long stops counting toward its lane's concurrency limit.
 const SLOW_MS: i64 = 20;
@@ -72,7 +72,7 @@ impl Pool {
 }
 
 impl Shared {
-    /// Admits as many jobs of a lane as may run.
+    /// Moves a lane's waiting jobs to the ready queue, up to the lane's concurrency limit.
     fn admit(&self, state: &mut State, id: usize) {
         let lane = state.lanes.entry(id).or_default();
         let now_ms = clock::steady_ms();
@@ -88,13 +88,13 @@ impl Shared {
         }
     }
 
-    /// Finds a thread for the next job. That thread does the same for the job after it.
+    /// Wakes or spawns a thread for the next ready job. That thread in turn calls `wake` for the following job.
     fn wake(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         if state.jobs.is_empty() {
             return;
         }
         if state.idle == 0 && state.threads < FULL_LANES * (*self.quick_jobs + SLOW_JOBS) {
-            // If this fails, the job waits for an existing thread.
+            // Ignore spawn errors: the job can wait for an existing thread.
             let _ = self.start_thread(&mut state);
         }
         drop(state);

@@ -23,7 +23,7 @@ fn write_time(name: &str, time: Duration, reply: &mut Reply<'_>) {
 
 impl ShardRequest for Profile {
     const NAME: &str = "PROFILE";
-    /// The shard's element of the reply.
+    /// The shard's RESP-encoded entry in the reply's `Shards` array.
     type Part = Vec<u8>;
 
     fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Profile, search::Error> {
@@ -81,8 +81,8 @@ impl ShardRequest for Profile {
 }
 
 impl SearchService {
-    /// Appends the FT.PROFILE reply. `command` appends the profiled command's reply, and `questions` holds the
-    /// arguments of the `Q` requests that it sends.
+    /// Appends the FT.PROFILE reply to `out`. `command` runs the profiled command and appends its reply. `questions`
+    /// holds the arguments of each `Q` request that the command sends to the shards.
     pub fn profile<Q: ShardRequest>(
         &self,
         query: &Query<impl Sized>,

@@ -1,4 +1,4 @@
-//! Drops an index together with its keys: for FT.DROPINDEX DD, and when a TEMPORARY index is not used.
+//! Drops an index and deletes its keys, either for FT.DROPINDEX DD or when an idle TEMPORARY index expires.
 
 use crate::spread::TIMEOUT_MS;
 use crate::{Deadline, Result, SearchError, SearchService};
@@ -11,11 +11,11 @@ use std::ops::Range;
 use std::time::Duration;
 use store::{IndexAccess, IndexSet, LiveIndex, RemovalReason, RequiredFields};
 
-/// The number of keys deleted per period of exclusive access.
+/// The maximum number of keys deleted per step. Each step takes exclusive access, which blocks all commands.
 const STEP_KEYS: usize = 2000;
-/// Other clients run at least this long between two steps.
+/// The pause between steps, which lets other clients' commands run.
 const STEP_GAP: Duration = Duration::from_millis(1);
-/// The timeout for another shard's deletions, and for a write pause to end.
+/// How long to wait for another shard to delete its keys, or for a write pause to end.
 const PURGE_TIMEOUT_MS: u64 = 600_000;
 const RETRY: Duration = Duration::from_millis(10);
 
@@ -46,7 +46,8 @@ impl SearchService {
         Slot::all().map(|slot| routing.owner(slot).map(|node| node.id)).collect()
     }
 
-    /// Like [`SearchService::write_here`], but waits for the end of a pause or a handover of slots. Fails if the index has changed.
+    /// Like [`SearchService::write_here`], but first waits for any write pause or slot handover to end. Fails if the
+    /// index has been dropped or replaced.
     fn write_for(&self, index: &LiveIndex, mut write: impl FnMut() -> Result<Catalog>) -> Result<()> {
         let deadline = Deadline::after(PURGE_TIMEOUT_MS);
         loop {
@@ -66,13 +67,13 @@ impl SearchService {
         }
     }
 
-    /// Removes the keys of an index that this node serves, in steps. Keys that are added meanwhile may stay.
+    /// Deletes the indexed keys that this node serves, one batch at a time. Keys added in the meantime may survive.
     pub fn purge_here(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
-        // Only the first step can check that the index is idle, because deleting a key counts as using it.
+        // Check that the index is idle only in the first step, because deleting a key resets the index's idle time.
         let mut must_be_overdue = why == RemovalReason::Expired;
         // If the scan runs out of memory, pause it and free memory by deleting the keys found so far.
         let stops_scan = || self.data.lacks_memory_for(index) || self.is_gone(index);
-        // An index that deletes only keys written since its creation does not need to finish a scan.
+        // Do not wait for the scan of preexisting keys if this index deletes only keys written since its creation.
         let fields = if index.definition.deletes_only_written_keys() {
             RequiredFields::Old
         } else {
@@ -113,7 +114,8 @@ impl SearchService {
     /// Deletes the keys for the next batch of document IDs in `numbers`, which the first call initializes. Returns the
     /// number deleted. Requires: exclusive access.
     fn purge_step(&self, live: &LiveIndex, numbers: &mut Option<Range<u32>>, why: RemovalReason) -> usize {
-        // A key must stay if a write since the last step has taken it out of the index.
+        // Apply pending changes first, so that a key is not deleted if a write since the last step has removed it from
+        // the index.
         self.data.catch_up(live, RequiredFields::Old, IndexAccess::Exclusive, &|| false);
         let next_keys = |index: &Index| -> Vec<Box<[u8]>> {
             let numbers = numbers.get_or_insert_with(|| index.document_numbers());
@@ -161,8 +163,8 @@ impl SearchService {
             self.other_owners().iter().map(|node| self.send(node, &command, &deadline)).collect();
         calls.into_iter().map(|call| call.reply(|_| Some(()))).fold(Ok(()), Result::and)?;
         if owners != self.owners_by_slot() {
-            // Slot ownership has changed, so keys may have moved to a shard that had already deleted its own. Start
-            // again.
+            // Start over: slot ownership has changed, so keys may have moved to a shard that had already finished
+            // deleting.
             return self.purge_and_drop(index, RemovalReason::Deleted);
         }
         self.drop_everywhere(index)
@@ -178,7 +180,8 @@ impl SearchService {
         }
     }
 
-    /// Drops a TEMPORARY index if it is idle on all shards. Only the node that owns the index name's slot does this.
+    /// Drops a TEMPORARY index if it is idle on all shards. In a cluster, does nothing unless this node owns the slot
+    /// that the index name hashes to.
     fn drop_if_idle_everywhere(&self, index: &LiveIndex) -> Result<()> {
         let name = index.definition.name();
         let routing = self.routing();
@@ -200,7 +203,8 @@ impl SearchService {
             return Err(SearchError::Unsettled);
         }
         match routing {
-            // The index was created before its node joined this cluster, so it must not delete the cluster's keys.
+            // Drop the index but keep the keys: it was created before its node joined the cluster, so it must not
+            // delete the cluster's data.
             Some(_) if index.version < FIRST_CLUSTER_VERSION => self.drop_everywhere(index),
             _ => self.purge_and_drop(index, RemovalReason::Expired),
         }

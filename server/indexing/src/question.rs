@@ -14,7 +14,7 @@ use store::{IndexAccess, LiveIndex};
 pub trait ShardRequest: Sized + Send + 'static {
     /// The FT._SHARD subcommand.
     const NAME: &str;
-    /// Whether the first argument is a query, which DIALECT may follow.
+    /// Whether the first argument is a query string, so that the command accepts the DIALECT option.
     const HAS_DIALECT: bool = false;
     /// One shard's partial result.
     type Part;
@@ -31,7 +31,7 @@ pub trait ShardRequest: Sized + Send + 'static {
         None
     }
 
-    /// Whether the first `count` fields of the schema are enough for the answer.
+    /// Whether the request can be answered using only the first `count` fields of the schema.
     fn needs_only(&self, _definition: &Definition, _count: usize) -> bool {
         false
     }
@@ -54,7 +54,7 @@ pub trait ShardRequest: Sized + Send + 'static {
     fn decode(&self, bytes: &[u8]) -> Option<Self::Part>;
 }
 
-/// Returns the options for the patterns in a query.
+/// Returns the configured limits for prefix, suffix and other term patterns in a query.
 pub fn pattern_options(settings: &Settings) -> NodeOptions {
     NodeOptions {
         min_affix_bytes: settings.search_min_prefix_bytes,
@@ -68,7 +68,7 @@ pub struct Query<Q = Request> {
     pub request: Q,
     /// The arguments from which `request` was parsed.
     pub args: ArgVec,
-    /// The patterns of the keys that the user may read. `None` for all keys.
+    /// The ACL key patterns that the user may read, or `None` if the user may read all keys.
     pub patterns: Option<Vec<Box<[u8]>>>,
     pub deadline: Deadline,
 }
@@ -79,7 +79,7 @@ impl<Q> Query<Q> {
         self.other_in(self.index.clone(), args)
     }
 
-    /// Like [`Query::other`], with another definition of the index.
+    /// Like [`Query::other`], but uses `index` instead of this query's index.
     pub(crate) fn other_in<O: ShardRequest>(&self, index: Arc<LiveIndex>, args: ArgVec) -> Result<Query<O>> {
         let request = O::parse(&index.definition, &args.as_argv().iter().collect::<Vec<_>>())?;
         let patterns = self.patterns.clone();
@@ -92,8 +92,8 @@ impl<Q> Query<Q> {
 #[derive(Clone, Copy)]
 pub enum SearchTarget {
     Here(IndexAccess),
-    /// With `reads_here`, a replica searches its own data instead of querying its master, unless the master is
-    /// migrating or importing a slot key by key.
+    /// Search all shards. If `reads_here` is set, a replica searches its own data instead of querying its master,
+    /// unless the master is migrating or importing a slot key by key.
     AllShards {
         reads_here: bool,
     },
@@ -104,11 +104,11 @@ pub(crate) type KeySet = BTreeSet<Vec<u8>>;
 /// The keys that this node's part of a search covers.
 pub struct KeyScope<'s> {
     pub slots: &'s SlotSet,
-    /// The keys that another node has counted.
+    /// The keys to skip because another node has already counted them.
     pub excluded: &'s KeySet,
     /// The slots that are being migrated to another node key by key.
     pub migrating: SlotSet,
-    /// The keys in those slots that the search has counted.
+    /// The keys in `migrating` slots that this search has counted, which the migration target must not count again.
     pub counted: RefCell<KeySet>,
 }
 

@@ -1,4 +1,4 @@
-//! Sends a search to all shards and gathers the results. Also answers such requests for this shard.
+//! Sends a search to all shards and gathers the results. Also answers the searches that other nodes send to this shard.
 
 use crate::claim::SlotCoverage;
 use crate::messages::{self, ShardResponse};
@@ -25,7 +25,7 @@ impl SearchService {
         if is_served { Ok(claim) } else { Err(SearchError::ClusterDown) }
     }
 
-    /// Appends the reply of FT._SHARD.
+    /// Runs the query on this shard, and appends the FT._SHARD reply to `out`.
     pub fn write_answer<Q: ShardRequest>(
         &self,
         query: &Query<Q>,
@@ -60,7 +60,8 @@ impl SearchService {
         if slots.is_none() && may_have_lost_keys {
             return Err(SearchError::Unsettled);
         }
-        // A slot stays MIGRATING after its target has taken it. The target then answers for it as its owner.
+        // Report only the migrating slots that this shard still owns. A slot can remain MIGRATING after ownership has
+        // passed to the target, whose own answer then covers it.
         let migrating = routing.migrating.iter().filter(|&&(slot, _)| before.slots.contains(slot));
         let migrating = migrating.map(|&(slot, target)| (routing.node(target).id, slot)).collect();
         Ok(ShardResponse {
@@ -71,14 +72,15 @@ impl SearchService {
         })
     }
 
-    /// Returns the shards' partial results, in an order that is the same on every node. Each key counts in only one of
-    /// them.
+    /// Runs the query and returns the shards' partial results, in an order that is the same on every node. No key
+    /// contributes to more than one partial result.
     pub fn ask<Q: ShardRequest>(&self, query: &Query<Q>, place: SearchTarget) -> Result<Vec<Q::Part>> {
         match place {
             SearchTarget::Here(access) => Ok(vec![Q::answer(self, query, None, access)?]),
             SearchTarget::AllShards { reads_here: true } if self.is_master_faster(&query.index) => {
                 match self.gather(query, false) {
-                    // Fall back to this replica, even though it must index its backlog first.
+                    // The attempt that used the master failed. Fall back to this replica, even though it must catch up
+                    // on indexing first.
                     Err(
                         SearchError::Silent { .. } | SearchError::Refused { .. } | SearchError::Unsettled,
                     ) => self.gather(query, true),
@@ -101,7 +103,8 @@ impl SearchService {
             if Arc::ptr_eq(index, &query.index) {
                 return self.gather_once(query, reads_here);
             }
-            // FT.ALTER has added fields. That does not change the format of the partial results.
+            // FT.ALTER has added fields, so rebuild the query for the new definition. The format of the partial results
+            // stays the same.
             self.gather_once(&query.other_in::<Q>(index.clone(), query.args.clone())?, reads_here)
         })
     }
@@ -161,7 +164,8 @@ impl SearchService {
         })
     }
 
-    /// Sends a command to all other owners of slots, and meanwhile calls `here` for this node.
+    /// Sends a command to the other slot owners and returns all answers. While the requests are in flight, `here`
+    /// computes this node's answer. With `reads_here`, a replica answers in place of its master.
     fn ask_owners<T>(
         &self,
         claim: &SlotCoverage,
@@ -188,8 +192,8 @@ impl SearchService {
         Ok(parts)
     }
 
-    /// Retries `attempt` while the nodes disagree about slots or the index. Each attempt uses the latest definition, in
-    /// case of FT.ALTER.
+    /// Retries `attempt` while the nodes disagree about slot ownership or the index definition. Each attempt uses the
+    /// latest definition, because FT.ALTER may have changed it.
     fn until_settled<T>(
         &self,
         index: &Arc<LiveIndex>,
@@ -202,7 +206,7 @@ impl SearchService {
             let latest = set.get(index.definition.name()).filter(|latest| latest.shares_contents(index));
             match attempt(latest.unwrap_or(index)) {
                 Err(SearchError::OtherIndex) if latest.is_none() => return Err(SearchError::Unsettled),
-                // `OtherIndex` means that this node will soon receive a newer definition.
+                // Retry on `OtherIndex` too: it means that this node will soon receive a newer definition.
                 Err(SearchError::Unsettled | SearchError::OtherIndex) => {}
                 result => return result,
             }

@@ -1,8 +1,8 @@
 //! Propagates the index catalog (index definitions, aliases and word lists) to all masters. Replicas receive it through
 //! the replication stream.
 //!
-//! A master sends its catalog after a change, and to newly discovered masters. Once a second, it also compares catalogs
-//! with one other master, which may have restarted without its data.
+//! A master sends its catalog to the other masters after each change, and to any master that it discovers. Once a
+//! second, it also compares catalogs with one other master, in case that master has restarted without its data.
 
 use crate::calls::PendingCall;
 use crate::{Deadline, Result, SearchError, SearchService};
@@ -18,7 +18,7 @@ use threads::SoleAccess;
 
 const TICK: Duration = Duration::from_millis(200);
 const TICKS_PER_COMPARISON: usize = 5;
-/// A master that does not answer in this time gets the catalog later.
+/// The timeout for sending the catalog to one master. After a timeout, the catalog is sent again later.
 pub(crate) const TIMEOUT_MS: u64 = 1000;
 
 /// The checksum of the last catalog that each master accepted or refused.
@@ -39,8 +39,8 @@ impl SearchService {
             if !routing.myself().is_master || self.data.loading().is_alone() {
                 continue;
             }
-            // The master that made this change propagates it. Skip comparisons, which would all differ during a burst
-            // of changes.
+            // The catalog has just changed, and the master that made the change will propagate it. Skip this tick:
+            // during a burst of changes, every comparison would find a difference.
             let version = self.data.indexes().current().catalog.last_version();
             if std::mem::replace(&mut last_version, version) != version && self.turns.has_granted(version) {
                 continue;
@@ -68,7 +68,7 @@ impl SearchService {
         }
     }
 
-    /// Sends the catalog to a node, unless their digests already match.
+    /// Sends the catalog to a node, unless that node's catalog already has the same digest.
     pub(crate) fn send_catalog(&self, node: &RouteNode, set: &IndexSet, deadline: &Deadline) -> Result<()> {
         if self
             .ask_about_catalog(node, &[], deadline)

@@ -7,7 +7,8 @@
 //! FT._SHARD DIGEST sender END version             ─▶ 1, unless a later turn has begun
 //! ```
 //!
-//! Earlier releases send a digest in place of the checksum, so whole catalogs are exchanged with them.
+//! Earlier Balas releases send a digest in place of the checksum. The two never match, so BEGIN always returns the
+//! whole catalog when one side runs such a release.
 
 use crate::order::{Action, CatalogChange, Vote, Voter};
 use crate::spread::TIMEOUT_MS;
@@ -25,7 +26,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::IndexSet;
 
-/// A change waits this long for the nodes that have granted its turn.
+/// How long to wait for the nodes that granted a turn to answer FT._MERGE or END.
 const CONFIRM_TIMEOUT_MS: u64 = 5000;
 const RETRY: Duration = Duration::from_millis(2);
 
@@ -50,14 +51,14 @@ impl ChangeCoordinator {
         self.voter.lock().has_granted(version)
     }
 
-    /// Called on a replica to refuse all versions up to the current time. Versions follow the wall clock, and the
-    /// master may have granted any of them.
+    /// Makes this replica refuse turns for all versions up to the current time. Versions are based on the wall clock,
+    /// so its master may already have granted any of them.
     pub(crate) fn follow_master(&self) {
         *self.voter.lock() = Voter::new(clock::now_ms());
     }
 }
 
-/// Carries out the actions of one attempt.
+/// One attempt at a catalog change. Carries out the actions that the protocol's state machine returns.
 struct Attempt<'a> {
     searches: &'a SearchService,
     turn: &'a mut CatalogChange,
@@ -68,7 +69,7 @@ struct Attempt<'a> {
 }
 
 impl SearchService {
-    /// Returns a version above all known ones.
+    /// Returns a catalog version higher than any that this node has seen.
     pub fn next_version(&self) -> u64 {
         let catalog = &self.data.indexes().current().catalog;
         if self.is_unattached() {
@@ -77,8 +78,8 @@ impl SearchService {
         self.turns.voter.lock().next_version(catalog, clock::now_ms()).max(FIRST_CLUSTER_VERSION)
     }
 
-    /// Calls `edit` on a catalog that includes all confirmed changes, and propagates its edits to all reachable
-    /// masters.
+    /// Calls `edit` on a catalog that includes all confirmed changes, and propagates the resulting edits to all
+    /// reachable masters.
     pub fn change_catalog<T>(&self, edit: impl FnOnce(&IndexSet) -> Result<(Vec<Edit>, T)>) -> Result<T> {
         let mut turn = CatalogChange::new(clock::steady_ms());
         let own = self.turns.own.lock();
@@ -106,8 +107,8 @@ impl SearchService {
         result.map(|()| value.expect("a confirmed turn has made its edit"))
     }
 
-    /// Handles `FT._SHARD DIGEST [sender [request]]`. Unknown senders are rejected, because a node's old cluster keeps
-    /// calling after a reset.
+    /// Handles `FT._SHARD DIGEST [sender [request]]`. Unknown senders are rejected, because a node that has been reset
+    /// still receives requests from its former cluster.
     pub fn answer_about_catalog(&self, args: &mut Args<'_>, reply: &mut Reply<'_>) -> Result<()> {
         let is_known = |id: &NodeId| {
             self.routing().is_some_and(|routing| {
@@ -137,7 +138,7 @@ impl SearchService {
         Ok(())
     }
 
-    /// Returns the answer to BEGIN.
+    /// Votes on a BEGIN request. Returns the latest version so far and this node's catalog.
     fn vote(&self, sender: NodeId, version: u64) -> Result<(u64, Catalog)> {
         let mut voter = self.turns.voter.lock();
         let catalog = self.data.indexes().current().catalog.clone();
@@ -149,7 +150,8 @@ impl SearchService {
         self.turns.stats.get_or_init(|| self.stats.thread()).changes.add(count);
     }
 
-    /// Calls `write` with exclusive access, if this node may write. Then merges and logs the records that it returns.
+    /// Calls `write` with exclusive access, then merges the returned records into the catalog and logs them. Fails if
+    /// this node cannot currently accept writes.
     pub(crate) fn write_here(&self, write: impl FnOnce() -> Result<Catalog>) -> Result<()> {
         let exclusive = self.gate.enter_exclusive();
         if self.data.is_replica() || self.data.are_writes_paused() || self.data.loading().is_alone() {
@@ -165,7 +167,7 @@ impl SearchService {
 }
 
 impl Attempt<'_> {
-    /// Returns `None` if another attempt must follow.
+    /// Runs the attempt and returns its result, or `None` if the caller must retry.
     fn run(mut self, mut edit: impl FnMut(&IndexSet) -> Result<Vec<Edit>>) -> Option<Result<()>> {
         let mut action = self.start();
         loop {

@@ -8,25 +8,26 @@ use crate::value::{Function, Result, Str, Table, Value, View};
 use crate::{LineHook, Lua, compiler, number};
 use std::rc::Rc;
 
-/// Limits and the collector.
+/// Resource limits and garbage collection.
 impl Lua {
     /// Sets the total memory limit. Allocations beyond it fail with [`crate::Error::Memory`].
     pub fn set_memory_limit(&mut self, bytes: usize) {
         self.meter.limit_bytes.set(bytes.min(isize::MAX as usize));
     }
 
-    /// Returns the bytes that count against the limit.
+    /// Returns the memory usage in bytes, as counted against the limit.
     pub fn used_memory(&self) -> usize {
         self.meter.used_bytes()
     }
 
-    /// Sets a callback that runs at least about once per millisecond of work, and receives the memory usage in bytes.
-    /// It can abort the script by returning [`crate::Error::Interrupted`].
+    /// Sets the poll callback, which receives the memory usage in bytes. It runs about once per millisecond of work, or
+    /// more often, and can abort the script by returning [`crate::Error::Interrupted`].
     pub fn set_poll(&mut self, poll: impl FnMut(usize) -> Result<()> + 'static) {
         *self.meter.poll.borrow_mut() = Some(Box::new(poll));
     }
 
-    /// Counts work, and polls the host if that is due. A step is about one instruction, or copying 16 bytes.
+    /// Accounts for `steps` of work, and runs the poll callback if it is due. A step is roughly the cost of executing
+    /// one instruction or copying 16 bytes.
     #[inline]
     pub fn charge(&self, steps: usize) -> Result<()> {
         self.meter.charge(steps)
@@ -37,14 +38,14 @@ impl Lua {
         self.is_hook_replaced = true;
     }
 
-    /// Frees all garbage.
+    /// Runs a full garbage collection.
     #[cold]
     pub fn collect(&mut self) -> Result<()> {
         self.workspace.trim();
         self.heap.collect(&mut self.stack)
     }
 
-    /// Keeps a value alive.
+    /// Protects a value from garbage collection until the returned root is dropped.
     pub fn root(&self, value: impl Into<Value>) -> Root {
         Root::new(&self.heap.roots, value.into())
     }
@@ -120,7 +121,7 @@ impl Lua {
 
 /// Tables. The `raw_*` methods, `field` and `set_field` ignore metatables.
 impl Lua {
-    /// Returns a table with room for the keys from 1 to `array_len`, and for `hash_len` others.
+    /// Creates a table with capacity for the keys 1 to `array_len`, plus `hash_len` other keys.
     #[inline]
     pub fn table(&mut self, array_len: usize, hash_len: usize) -> Result<Table> {
         self.heap.new_table(array_len, hash_len)
@@ -237,14 +238,14 @@ impl Lua {
         self.heap.functions[function.0].closure().map(|closure| closure.environment)
     }
 
-    /// Sets the environment of a Lua function. A native function has none.
+    /// Sets the environment of a Lua function. Does nothing for a native function, which has no environment.
     pub fn set_environment(&mut self, function: Function, environment: Table) {
         if let FunctionData::Lua(closure) = &mut self.heap.functions[function.0] {
             closure.environment = environment;
         }
     }
 
-    /// Returns a native function. `body` pushes its results, and returns their number.
+    /// Creates a native function. `body` must push its results and return how many it pushed.
     pub fn function(&mut self, body: impl Fn(&mut Lua) -> Result<usize> + 'static) -> Result<Function> {
         self.heap.new_function(FunctionData::Native {
             body: Rc::new(body),
@@ -253,7 +254,7 @@ impl Lua {
         })
     }
 
-    /// Puts a native function into a table.
+    /// Creates a native function and stores it in `table` under `name`.
     pub fn register(
         &mut self,
         table: Table,
@@ -264,7 +265,7 @@ impl Lua {
         self.set_field(table, name, function)
     }
 
-    /// Returns a native function that keeps values between its calls.
+    /// Creates a native function whose `state` persists between calls, like the upvalues of a C closure.
     pub(crate) fn function_with_state(
         &mut self,
         body: fn(&mut Lua) -> Result<usize>,
@@ -277,7 +278,7 @@ impl Lua {
         })
     }
 
-    /// Returns the values that the running native function keeps.
+    /// Returns the persistent state of the running native function.
     pub(crate) fn state(&mut self) -> &mut [Value] {
         match &mut self.heap.functions[self.stack.frame().function.0] {
             FunctionData::Native { state, .. } => state,
@@ -299,7 +300,7 @@ impl Lua {
         self.stack.push(value.into()).map(|()| 1)
     }
 
-    /// Pushes the results of a native function, and returns their number.
+    /// Pushes the results of a native function, and returns how many there are.
     #[inline]
     pub fn return_values(&mut self, values: &[Value]) -> Result<usize> {
         values.iter().try_for_each(|&value| self.stack.push(value)).map(|()| values.len())
@@ -317,7 +318,7 @@ impl Lua {
         self.return_value(string)
     }
 
-    /// Requires: the caller has pushed a value.
+    /// Removes and returns the top value. Requires: the caller has pushed a value.
     #[inline]
     pub fn pop(&mut self) -> Value {
         self.stack.top -= 1;
@@ -330,7 +331,7 @@ impl Lua {
         self.stack.top
     }
 
-    /// Requires: the position is below the top.
+    /// Returns the value at a stack position. Requires: `position` is below the top.
     #[inline]
     pub fn at(&self, position: usize) -> Value {
         self.stack.values[position]
@@ -352,7 +353,7 @@ impl Lua {
         self.stack.frames.last().map_or(0, |frame| (frame.end - frame.base) as usize)
     }
 
-    /// Returns nil for an absent argument.
+    /// Returns argument `number`, or nil if it is absent.
     #[inline]
     pub fn arg(&self, number: usize) -> Value {
         self.args().get(number.wrapping_sub(1)).copied().unwrap_or(Value::NIL)
@@ -377,7 +378,7 @@ impl Lua {
         self.check_number(number).map(number::to_integer)
     }
 
-    /// Keeps the lower 32 bits, as C does.
+    /// Returns an integer argument truncated to its low 32 bits, like `luaL_checkint`.
     #[inline]
     pub fn check_int(&mut self, number: usize) -> Result<i32> {
         self.check_integer(number).map(|integer| integer as i32)

@@ -1,7 +1,7 @@
 //! Compiled functions and their instructions.
 //!
-//! The instructions mirror Lua 5.1, so that compiler limits, and the line numbers and names in error messages, are the
-//! same. One difference is that creating a closure takes a single instruction, regardless of its upvalues.
+//! The instruction set mirrors Lua 5.1's, so that compiler limits match, as do the line numbers and names in error
+//! messages. One difference is that creating a closure takes a single instruction, however many upvalues it has.
 
 use crate::meter::{Buffer, Reservation};
 use crate::value::{Str, Value};
@@ -11,8 +11,9 @@ use std::rc::Rc;
 /// The number of list items that one [`Op::SetList`] stores.
 pub(crate) const LIST_BATCH: usize = 50;
 
-/// An operation. `R[n]` is a register, `K[n]` a constant, and `U[n]` an upvalue. `B` and `C` are registers or
-/// constants, as the instruction's flags say. A jump adds `x` to the position of the next instruction.
+/// An opcode. `a`, `b`, `c` and `x` are the instruction's fields. `R[n]` is a register, `K[n]` a constant, and `U[n]`
+/// an upvalue. `B` and `C` are registers or constants, depending on the instruction's flags. A jump adds `x` to the
+/// position of the next instruction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum Op {
@@ -36,18 +37,18 @@ pub(crate) enum Op {
     GetTable,
     /// `R[a][B] = C`
     SetTable,
-    /// `R[a] = {}`, with sizes from `b` and `c`.
+    /// `R[a] = {}`. `b` and `c` are the packed sizes of the array part and the hash part.
     NewTable,
     /// `R[a + 1] = R[b]; R[a] = R[b][C]`
     Method,
-    /// `R[a] = B + C`, and so on.
+    /// `R[a] = B + C`. `Sub` through `Pow` have the same form.
     Add,
     Sub,
     Mul,
     Div,
     Mod,
     Pow,
-    /// `R[a] = -R[b]`, and so on.
+    /// `R[a] = -R[b]`. `Not` and `Length` have the same form.
     Negate,
     Not,
     Length,
@@ -63,23 +64,26 @@ pub(crate) enum Op {
     Test,
     /// If the truthiness of `R[b]` equals `c != 0`, sets `R[a] = R[b]` and takes the following jump.
     TestSet,
-    /// Calls `R[a]` with `b - 1` arguments, expecting `c - 1` results. 0 means all values up to the top of the stack.
+    /// Calls `R[a]` with `b - 1` arguments, expecting `c - 1` results. If `b` is 0, the arguments extend to the top of
+    /// the stack. If `c` is 0, all results are kept.
     Call,
     TailCall,
-    /// Returns `b - 1` values starting at `R[a]`. 0 means all values up to the top of the stack.
+    /// Returns `b - 1` values starting at `R[a]`. If `b` is 0, returns all values up to the top of the stack.
     Return,
-    /// Checks the numbers `R[a..a + 3]` of a loop, and jumps to its [`Op::ForLoop`].
+    /// Checks that a numeric loop's start, limit and step in `R[a..a + 3]` are numbers, and jumps to the loop's
+    /// [`Op::ForLoop`].
     ForPrepare,
     ForLoop,
-    /// Calls the iterator `R[a]` for `c` results, and takes the jump that follows unless the first is nil.
+    /// Calls the iterator `R[a]`, expecting `c` results. Takes the following jump unless the first result is nil.
     ForIn,
-    /// Stores `b` values after `R[a]` in that table, as batch `x`, counted from 0.
+    /// Stores `b` values, starting at `R[a + 1]`, in the table `R[a]`. The first one goes to index `x * LIST_BATCH +
+    /// 1`.
     SetList,
-    /// Closes the upvalues from `R[a]` on.
+    /// Closes the upvalues that refer to `R[a]` or higher registers.
     Close,
-    /// `R[a] =` a closure of the child `x`.
+    /// Sets `R[a]` to a new closure of the nested function with index `x`.
     Closure,
-    /// Copies `b - 1` varargs to the registers starting at `R[a]`. 0 means all of them.
+    /// Copies `b - 1` varargs to the registers starting at `R[a]`. If `b` is 0, copies all of them.
     Vararg,
 
     // Faster forms of the above, for operands of known kinds: R is a register, and K a constant.
@@ -95,8 +99,8 @@ pub(crate) enum Op {
     MulRK,
     DivRK,
     ModRK,
-    /// [`Op::Equal`] with a constant other than zero. Comparing bits is enough, because only 0.0 and -0.0 are equal
-    /// with different bits.
+    /// [`Op::Equal`] with a constant other than zero. A bitwise comparison is enough, because 0.0 and -0.0 are the only
+    /// equal values with different bit patterns.
     EqualRK,
     LessRR,
     LessEqualRR,
@@ -167,7 +171,7 @@ pub(crate) struct Instruction {
     pub a: u8,
     pub b: u8,
     pub c: u8,
-    /// `x`, followed by two bits that say whether `c` and `b` are constants.
+    /// `x` in the upper 30 bits. Bit 1 is set if `c` is a constant, and bit 0 if `b` is.
     rest: i32,
 }
 
@@ -234,7 +238,7 @@ pub(crate) struct Local {
     pub end: u32,
 }
 
-/// Where a new closure gets an upvalue from, in the function that creates it.
+/// The register or upvalue of the enclosing function that a new closure captures.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Register(u8),
@@ -251,9 +255,10 @@ pub(crate) struct Capture {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Varargs {
     Dropped,
-    /// They are available as `...`.
+    /// The extra arguments are available as `...`.
     Dots,
-    /// The function does not use `...`, so they are put into the table `arg`, as in Lua 5.0.
+    /// The function is variadic but its body does not use `...`, so the extra arguments go into the table `arg`, as in
+    /// Lua 5.0.
     Table,
 }
 
@@ -268,7 +273,7 @@ pub(crate) struct Prototype {
     pub captures: Buffer<Capture>,
     /// The name of the chunk.
     pub source: Str,
-    /// 0 for a whole chunk.
+    /// The source line where the function is defined, or 0 for a chunk's main function.
     pub line_defined: u32,
     pub parameters: u8,
     /// Registers below this index, other than parameters, are set to nil on entry.
@@ -277,12 +282,12 @@ pub(crate) struct Prototype {
     pub varargs: Varargs,
     /// The last GC cycle that marked this function.
     pub marked_in: Cell<u64>,
-    /// Counts the memory of this struct.
+    /// Counts the size of this struct against the memory limit.
     pub _reservation: Reservation,
 }
 
 impl Prototype {
-    /// Returns the variables that exist at an instruction, in the order of their registers.
+    /// Returns the local variables in scope at instruction `pc`, in register order.
     pub(crate) fn locals_at(&self, pc: usize) -> impl Iterator<Item = &Local> {
         let started = self.locals.iter().take_while(move |local| local.start as usize <= pc);
         started.filter(move |local| pc < local.end as usize)

@@ -1,19 +1,20 @@
 //! A Lua 5.1 interpreter without unsafe code.
 //!
 //! A [`Lua`] is one state: a heap, a stack and the standard libraries. The host limits its memory
-//! ([`Lua::set_memory_limit`]) and can end a script at any point ([`Lua::set_poll`]). The crate reads no clock and
-//! no file, and loads no bytecode.
+//! ([`Lua::set_memory_limit`]) and can abort a script at any point ([`Lua::set_poll`]). The crate never reads clocks or
+//! files, and never loads bytecode.
 //!
 //! # Handles and the collector
 //!
-//! A [`Value`] refers to an object by a handle, which does not keep the object alive. The collector runs only in
-//! [`Lua::collect`] and when a function is called, which [`Lua::index`] can do too. To keep
-//! an object across those, put it on the stack ([`Lua::push`]) or into a [`Root`].
+//! A [`Value`] refers to an object by a handle, which does not keep the object alive. The garbage collector runs only
+//! in [`Lua::collect`] and during function calls, including metamethod calls made by [`Lua::index`]. To keep an object
+//! alive across these operations, put it on the stack ([`Lua::push`]) or into a [`Root`].
 //!
 //! # Errors
 //!
-//! A failed call leaves its frames on the stack, so the host can see where it failed ([`Lua::frame`]). Then the host
-//! removes them ([`Lua::mark`], [`Lua::unwind`]).
+//! A failed call leaves its frames on the stack, so the host can see where it failed ([`Lua::frame`]). The host must
+//! then remove those frames with [`Lua::unwind`], passing the position that it saved with [`Lua::mark`] before the
+//! call.
 #![forbid(unsafe_code)]
 
 mod value;
@@ -51,7 +52,7 @@ pub struct Lua {
     meter: Rc<meter::Meter>,
     /// The number of calls and resumed coroutines nested on the Rust stack.
     native_depth: usize,
-    /// The maximum number of frames per stack. Raised while an error handler runs.
+    /// The maximum number of frames per stack. The limit is increased while an error handler runs.
     frames_max: usize,
     line_hook: Option<LineHook>,
     /// Whether the running hook has replaced or removed itself.
@@ -64,8 +65,8 @@ pub struct Lua {
 }
 
 impl Lua {
-    /// Creates a state with the libraries base, coroutine, string, table and math. `seed` is for the hashes of
-    /// strings, and should be random.
+    /// Creates a state with the base, coroutine, string, table and math libraries. `seed` is used for string hashing,
+    /// and should be random.
     pub fn new(seed: u64) -> Result<Lua> {
         Lua::with_string_hash(seed, StringHash::default())
     }

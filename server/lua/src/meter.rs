@@ -1,7 +1,7 @@
 //! Memory and CPU accounting for a Lua state.
 //!
-//! Work is counted in *steps*. A step is about one instruction, or 16 bytes that are copied or compared. After a
-//! number of steps, the host is *polled*, and can end the script.
+//! Work is counted in *steps*. A step is roughly the cost of executing one instruction, or of copying or comparing 16
+//! bytes. Every `STEPS_PER_POLL` steps, the meter *polls* the host through a callback, which can abort the script.
 
 use crate::value::{Error, Result};
 use std::cell::{Cell, RefCell};
@@ -21,9 +21,9 @@ pub(crate) struct Meter {
     steps_left: Cell<isize>,
     used_bytes: Cell<usize>,
     pub limit_bytes: Cell<usize>,
-    /// A collection is due when more than this is used.
+    /// A garbage collection is due when `used_bytes` exceeds this threshold.
     pub threshold_bytes: Cell<usize>,
-    /// The threshold that applies again when the collector is restarted.
+    /// While the collector is stopped, the threshold to restore when it restarts.
     suspended_threshold: Cell<Option<usize>>,
     pub poll: RefCell<Option<Poll>>,
 }
@@ -53,7 +53,7 @@ impl Meter {
         self.steps_left.get() < 0
     }
 
-    /// Counts steps, and polls the host if that is due.
+    /// Counts steps, and polls the host if a poll is due.
     #[inline]
     pub(crate) fn charge(&self, steps: usize) -> Result<()> {
         if self.spend(steps) { self.poll() } else { Ok(()) }
@@ -70,7 +70,7 @@ impl Meter {
         self.used_bytes.get()
     }
 
-    /// Counts memory that is about to be allocated, unless it exceeds the limit.
+    /// Accounts for an upcoming allocation of `bytes`. Fails if the total would exceed the memory limit.
     #[inline]
     pub(crate) fn reserve(&self, bytes: usize) -> Result<()> {
         let used = self.used_bytes.get().saturating_add(bytes);
@@ -88,7 +88,8 @@ impl Meter {
         self.used_bytes.set(self.used_bytes.get() - bytes);
     }
 
-    /// Lowers the GC threshold by `bytes`, for an object placed in memory that is already counted.
+    /// Lowers the GC threshold by `bytes`. This lets a new object bring the next collection closer even if it reuses
+    /// memory already counted in `used_bytes`.
     #[inline]
     pub(crate) fn hasten_collection(&self, bytes: usize) {
         self.threshold_bytes.set(self.threshold_bytes.get().saturating_sub(bytes));
@@ -114,8 +115,8 @@ impl Meter {
         self.used_bytes.get() > self.threshold_bytes.get()
     }
 
-    /// Allocates a vector of `len` elements: `start`, padded with `filler`. The caller must release its size from the
-    /// meter.
+    /// Allocates a vector of `len` elements that begins with `start` and is padded with `filler`. When freeing the
+    /// vector, the caller must pass its size in bytes to `release`.
     #[inline]
     pub(crate) fn vector<T: Copy>(&self, start: &[T], len: usize, filler: T) -> Result<Vec<T>> {
         let bytes = len.saturating_mul(size_of::<T>());
@@ -144,7 +145,7 @@ impl Meter {
         Ok(vector)
     }
 
-    /// Requires: `vector` has room for `items`.
+    /// Appends `items` in chunks, charging steps for each chunk. Requires: `vector` has enough spare capacity.
     fn append<T: Copy>(&self, vector: &mut Vec<T>, items: &[T]) -> Result<()> {
         for piece in items.chunks(CHUNK_LEN) {
             self.charge(1 + size_of_val(piece) / BYTES_PER_STEP)?;
@@ -154,7 +155,7 @@ impl Meter {
     }
 }
 
-/// Memory that is counted until this is dropped.
+/// A guard that counts a number of bytes against the memory limit until it is dropped.
 pub(crate) struct Reservation {
     meter: Rc<Meter>,
     bytes: usize,
@@ -272,7 +273,7 @@ impl<T: Copy> Buffer<T> {
         Ok(())
     }
 
-    /// Repeats the elements until there are `len`. Requires: there is an element.
+    /// Repeats the contents until the buffer has `len` elements. Requires: the buffer is not empty.
     pub(crate) fn repeat_to(&mut self, len: usize) -> Result<()> {
         let period = self.items.len();
         self.reserve(len - period)?;

@@ -3,13 +3,14 @@
 use std::io::Write;
 use std::ops::Deref;
 
-/// The maximum length of a numeric string. Parsing cannot be interrupted, and this length takes about a millisecond.
+/// The maximum length of a numeric string. Parsing cannot be interrupted, so this limit keeps it to about a
+/// millisecond.
 const NUMERAL_MAX_BYTES: usize = 1 << 20;
 
 /// The maximum precision that [`general`] supports.
 const PRECISION_MAX: usize = 24;
 
-/// A number as text.
+/// A formatted number, stored inline.
 pub struct Digits {
     bytes: [u8; 32],
     len: usize,
@@ -60,12 +61,14 @@ pub fn general(number: f64, precision: usize) -> Digits {
     Digits::new(&text)
 }
 
-/// A fast path for numbers such as 19.99, which are the closest double to a short decimal.
+/// A formatting fast path for numbers with few decimal places, such as 19.99. Applies only if `number` is the double
+/// closest to such a decimal.
 fn short_decimal(number: f64, precision: usize) -> Option<Digits> {
     const DECIMALS: usize = 6;
     const SCALE: f64 = 1e6;
     let scaled = (number.abs() * SCALE + 0.5) as u64;
-    // Only 15 digits are guaranteed to round-trip, and numbers below 0.0001 need exponent notation.
+    // Fall back for numbers below 0.0001, which need exponent notation, and for those with more than 15 digits, which
+    // may not round-trip.
     if !(100..1_000_000_000_000_000).contains(&scaled) || scaled as f64 / SCALE != number.abs() {
         return None;
     }
@@ -94,7 +97,7 @@ pub(crate) enum Notation {
     General,
 }
 
-/// Appends a number without a sign. `is_alternate` is the flag `#`.
+/// Formats a non-negative number and appends it to `out`. `is_alternate` corresponds to the `#` flag of `printf`.
 pub(crate) fn append_float(
     out: &mut Vec<u8>,
     number: f64,
@@ -153,7 +156,7 @@ fn append_general(out: &mut Vec<u8>, number: f64, precision: usize, keeps_zeros:
     (!is_fixed).then_some(exponent)
 }
 
-/// Converts like a cast in C on x86-64, where a number out of range becomes the smallest integer.
+/// Converts a number to `i64` as a C cast does on x86-64: NaN and out-of-range numbers become `i64::MIN`.
 #[inline]
 pub fn to_integer(number: f64) -> i64 {
     if number < i64::MAX as f64 { number as i64 } else { i64::MIN }
@@ -174,7 +177,7 @@ fn count_while(text: &[u8], accepts: impl Fn(&u8) -> bool) -> usize {
     text.iter().take(NUMERAL_MAX_BYTES).take_while(|byte| accepts(byte)).count()
 }
 
-/// Converts a text like `tonumber`. A NUL ends the text.
+/// Parses a string like Lua's `tonumber`. A NUL byte is treated as the end of the string.
 pub fn parse(text: &[u8]) -> Option<f64> {
     if (1..=15).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
         return Some(text.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')) as f64);
@@ -244,7 +247,7 @@ fn parse_hex(text: &[u8]) -> Option<(f64, usize)> {
         if bits >> 60 == 0 {
             bits = bits << 4 | u64::from(digit);
         } else {
-            // Further digits only decide the rounding.
+            // `bits` is full, so further digits only affect rounding. Fold them into a sticky bit.
             bits |= u64::from(digit != 0);
             exponent += 4;
         }
@@ -257,7 +260,8 @@ fn parse_hex(text: &[u8]) -> Option<(f64, usize)> {
 pub(crate) fn scale(mut number: f64, exponent: i64) -> f64 {
     let power = |exponent: i64| f64::from_bits(((exponent + 1023) as u64) << 52);
     let exponent = exponent.clamp(-2200, 2200);
-    // The small factor comes first, so that only the last product is rounded.
+    // Scale in steps, because `2^exponent` may not fit in a double. Apply the smallest step first, so that only the
+    // last multiplication rounds.
     number *= power(exponent % 1000);
     for _ in 0..exponent.abs() / 1000 {
         number *= power(1000 * exponent.signum());

@@ -7,8 +7,8 @@
 //! an item begins. Both count from 0.
 //!
 //! The matcher uses backtracking. Some items can match in several ways: `a*` can match three bytes, or only two.
-//! The matcher tries one way, and puts the others on a stack. If a later item does not match, it takes the next
-//! way from the stack:
+//! The matcher tries one alternative, and pushes the remaining ones onto a stack. If a later item does not match, the
+//! matcher pops the next alternative:
 //!
 //! ```text
 //!            ┌── matches ──▶ next item; at the end of the pattern: the search has succeeded
@@ -16,8 +16,8 @@
 //!            └── does not match ──▶ next way from the stack; if the stack is empty: no match at this position
 //! ```
 //!
-//! The C implementation recurses instead, so a pattern can overflow its stack. Matching is metered, so the host can
-//! interrupt it.
+//! The C implementation uses recursion instead, which lets a pattern overflow the native stack. This matcher also
+//! reports its work to the `Meter`, so that the host can interrupt a long search.
 
 use crate::heap::strings::compare;
 use crate::meter::{BYTES_PER_STEP, Buffer, CHUNK_LEN, Meter};
@@ -28,10 +28,11 @@ use std::rc::Rc;
 /// The maximum number of captures.
 const CAPTURES_MAX: usize = 32;
 
-/// The maximum size of the stack for backtracking.
+/// The maximum number of entries on the backtracking stack.
 const BACKTRACKS_MAX: usize = 200_000;
 
-/// The maximum size of a pattern. Reading one item cannot be interrupted, and an item can be nearly this long.
+/// The maximum length of a pattern. The limit is needed because scanning an item cannot be interrupted, and a single
+/// item can span the whole pattern.
 const PATTERN_MAX_BYTES: usize = 1 << 20;
 
 /// Why a search failed.
@@ -39,7 +40,7 @@ const PATTERN_MAX_BYTES: usize = 1 << 20;
 pub(crate) enum MatchError {
     /// The pattern is invalid.
     Pattern(&'static str),
-    /// The host or the memory limit has ended the search.
+    /// The search was interrupted by the host, or hit the memory limit.
     Halted(Error),
 }
 
@@ -64,20 +65,20 @@ pub(crate) enum Capture {
     Position(usize),
 }
 
-/// An entry of the stack for backtracking: what to try next, or what to undo before that.
+/// An entry on the backtracking stack: an alternative to try, or a change to the captures to undo.
 #[derive(Clone, Copy)]
 enum Backtrack {
-    /// `a?` has matched a byte. Try without this byte: continue with the next item, `item`, at `at`.
+    /// `a?` matched a byte. Retry without that byte, by matching `item` (the next item) at offset `at`.
     Skip { at: usize, item: usize },
-    /// `a*` or `a+` has matched all bytes before `at`. Try with one byte less: continue with the next item,
-    /// `item`, at `at - 1`. The repeated item cannot end before `earliest`.
+    /// `a*` or `a+` matched up to offset `at`. Retry with one byte fewer, by matching `item` (the next item) at offset
+    /// `at - 1`. The repetition cannot end before `earliest`.
     Fewer { at: usize, earliest: usize, item: usize },
-    /// `a-` has matched as few bytes as possible. Try with one more, which is at `at`. The repeated byte or set
-    /// is between `item` and `end` in the pattern.
+    /// `a-` matched as few bytes as possible. Retry after also consuming the byte at offset `at`. The repeated byte or
+    /// set is `pattern[item..end]`.
     More { at: usize, item: usize, end: usize },
     /// Undo an opening parenthesis: remove the last capture.
     RemoveCapture,
-    /// Undo a closing parenthesis: the end of this capture is not known any more.
+    /// Undo a closing parenthesis: mark this capture as open again.
     ReopenCapture { index: usize, start: usize },
 }
 
@@ -115,7 +116,7 @@ pub(crate) struct Pattern<'a> {
 }
 
 impl<'a> Pattern<'a> {
-    /// `can_be_anchored` is false for `gmatch`, where a leading `^` is a literal.
+    /// Prepares a pattern for matching. `can_be_anchored` is false for `gmatch`, where a leading `^` is a literal.
     pub(crate) fn new(
         text: &'a [u8],
         can_be_anchored: bool,
@@ -165,7 +166,7 @@ struct Matcher<'a> {
 
 /// The result of matching one item of the pattern.
 enum Step {
-    /// The item has matched. Continue with this item at this position.
+    /// The item matched. Continue at pattern offset `item` and subject offset `at`.
     Next {
         at: usize,
         item: usize,
@@ -176,7 +177,7 @@ enum Step {
 }
 
 impl Matcher<'_> {
-    /// Returns the byte with which every match begins, if the pattern determines it.
+    /// Returns the literal byte that every match must start with, if there is one.
     fn first_byte(&self) -> Option<u8> {
         let (&first, rest) = self.pattern.split_first()?;
         let is_literal = !matches!(first, b'.' | b'%' | b'[' | b'(' | b')' | b'$');
@@ -204,7 +205,7 @@ impl Matcher<'_> {
         }
     }
 
-    /// Puts an entry on the stack for backtracking.
+    /// Pushes an entry onto the backtracking stack. Fails if the stack is full.
     fn push(&mut self, entry: Backtrack) -> Result<(), MatchError> {
         if self.work.backtracks.len() == BACKTRACKS_MAX {
             return Err(MatchError::Pattern("pattern too complex"));
@@ -246,7 +247,7 @@ impl Matcher<'_> {
         Ok(Step::Next { at, item: item + if is_position { 2 } else { 1 } })
     }
 
-    /// `)` ends the capture that was opened last.
+    /// `)` ends the innermost open capture.
     fn close(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
         let open = self.work.captures.iter().enumerate().rev().find_map(|(index, capture)| match *capture {
             Capture::Open { start } => Some((index, start)),
@@ -281,8 +282,8 @@ impl Matcher<'_> {
         Ok(Step::Mismatch)
     }
 
-    /// `%f[set]` matches the empty text between a byte that is not in the set and one that is. At both ends of the
-    /// subject, this works as if there was a NUL.
+    /// `%f[set]` matches the empty string between a byte that is not in the set and one that is. The subject is treated
+    /// as having a NUL before its start and after its end.
     fn frontier(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
         let set = item + 2;
         if self.pattern.get(set) != Some(&b'[') {
@@ -295,7 +296,7 @@ impl Matcher<'_> {
         Ok(if is_frontier { Step::Next { at, item: end } } else { Step::Mismatch })
     }
 
-    /// `%1` matches the same text as the first capture.
+    /// `%1` to `%9` match the same text as the capture with that number.
     fn back_reference(&mut self, at: usize, item: usize, digit: u8) -> Result<Step, MatchError> {
         let capture = digit.checked_sub(b'1').and_then(|index| self.work.captures.get(usize::from(index)));
         match capture {
@@ -309,12 +310,13 @@ impl Matcher<'_> {
         }
     }
 
-    /// Matches an item for a single byte: a byte, `%x` or `[set]`. `?`, `*`, `+` or `-` can follow it.
+    /// Matches a single-byte item (a literal, `.`, `%x` or `[set]`) with its optional quantifier (`?`, `*`, `+` or
+    /// `-`).
     #[inline]
     fn single_byte(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
         let end = self.item_end(item)?;
         let fits = self.subject.get(at).is_some_and(|&byte| self.fits(byte, item, end));
-        // The next item, if one of `?*+-` is at `end`.
+        // The offset of the next item, assuming that there is a quantifier at `end`.
         let next = end + 1;
         match self.pattern.get(end) {
             Some(b'?') if fits => {
@@ -336,8 +338,8 @@ impl Matcher<'_> {
         }
     }
 
-    /// Matches as many bytes as possible with `a*` or `a+`. The caller has found that the byte at `at` matches. The
-    /// item cannot end before `earliest`, which is after the first byte for `a+`.
+    /// Greedily matches `a*` or `a+`. Backtracking cannot move the end of the match before `earliest`, which is `at`
+    /// for `a*` and `at + 1` for `a+`. Requires: the byte at offset `at` matches.
     fn longest(&mut self, at: usize, earliest: usize, item: usize, end: usize) -> Result<Step, MatchError> {
         let longest = at + 1 + self.run_len(&self.subject[at + 1..], item, end)?;
         if longest > earliest {
@@ -346,9 +348,9 @@ impl Matcher<'_> {
         Ok(Step::Next { at: longest, item: end + 1 })
     }
 
-    /// Returns the number of bytes at the beginning of a text that match the item before `end`.
+    /// Returns how many leading bytes of `text` match the single-byte item `pattern[item..end]`.
     fn run_len(&self, text: &[u8], item: usize, end: usize) -> Result<usize, MatchError> {
-        /// The maximum number of bytes tested before their steps are charged.
+        /// The maximum number of bytes to test between charges to the meter.
         const BATCH: usize = 256;
         let mut len = 0;
         for piece in text.chunks(if end - item > BATCH { 1 } else { BATCH }) {
@@ -401,7 +403,7 @@ impl Matcher<'_> {
         Ok(Step::Mismatch)
     }
 
-    /// Returns the end of a byte, `%x` or `[set]` in the pattern. One of `?*+-` can follow there.
+    /// Returns the pattern offset just past a literal, `%x` or `[set]`, excluding any quantifier.
     #[inline]
     fn item_end(&self, item: usize) -> Result<usize, MatchError> {
         match self.pattern[item] {
@@ -420,7 +422,7 @@ impl Matcher<'_> {
         if self.pattern.get(at) == Some(&b'^') {
             at += 1;
         }
-        // A `]` at the beginning belongs to the set.
+        // A `]` in the first position is a literal, and does not close the set.
         let first = at;
         loop {
             match self.pattern.get(at) {
@@ -435,7 +437,7 @@ impl Matcher<'_> {
         }
     }
 
-    /// Whether a byte matches the byte, `%x` or `[set]` between `item` and `end` in the pattern.
+    /// Whether `byte` matches the single-byte item `pattern[item..end]`.
     #[inline]
     fn fits(&self, byte: u8, item: usize, end: usize) -> bool {
         match self.pattern[item] {
@@ -467,8 +469,8 @@ fn is_in_set(byte: u8, set: &[u8]) -> bool {
     }
 }
 
-/// Whether a byte is in a class such as `%a`. A capital letter means the opposite class, and any other byte
-/// means itself.
+/// Whether a byte is in a character class such as `%a`. An uppercase class letter selects the complement. If `class` is
+/// not a class letter, it is matched literally.
 #[inline]
 fn is_in_class(byte: u8, class: u8) -> bool {
     let is_in = match class.to_ascii_lowercase() {
@@ -500,10 +502,10 @@ pub(crate) fn is_plain(meter: &Meter, pattern: &[u8]) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// Returns the first offset of a byte in a text.
+/// Returns the offset of the first occurrence of the byte `wanted` in `text`.
 #[inline]
 pub(crate) fn find_byte(meter: &Meter, wanted: u8, text: &[u8]) -> Result<Option<usize>, Error> {
-    // For short texts, a simple search is faster.
+    // For short inputs, a plain loop is faster than `memchr`.
     if text.len() < BYTES_PER_STEP {
         return meter.charge(2).map(|()| text.iter().position(|&byte| byte == wanted));
     }
@@ -517,12 +519,13 @@ pub(crate) fn find_byte(meter: &Meter, wanted: u8, text: &[u8]) -> Result<Option
     Ok(None)
 }
 
-/// Returns the first offset of `wanted` in a text.
+/// Returns the offset of the first occurrence of the substring `wanted` in `text`.
 pub(crate) fn find_text(meter: &Meter, wanted: &[u8], text: &[u8]) -> Result<Option<usize>, Error> {
     if let [byte] = *wanted {
         return find_byte(meter, byte, text);
     }
-    // Search overlapping windows for a bounded prefix of `wanted`, then compare the rest.
+    // To keep the search interruptible, scan `text` in overlapping windows for a bounded prefix of `wanted`. Compare
+    // the rest of `wanted` wherever that prefix is found.
     let (head, tail) = wanted.split_at(wanted.len().min(CHUNK_LEN));
     let mut from = 0;
     while from + wanted.len() <= text.len() {

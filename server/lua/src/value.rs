@@ -20,7 +20,7 @@ pub enum View {
     Table(Table),
     Function(Function),
     Thread(Thread),
-    /// The light userdata with the address 0.
+    /// A light userdata holding a null pointer, used for `cjson.null`.
     Null,
 }
 
@@ -80,7 +80,7 @@ impl Value {
     pub const NIL: Value = Value(u64::MAX);
     pub const FALSE: Value = Value(u64::MAX - 1);
     pub const TRUE: Value = Value::tagged(TRUE_TAG, 0);
-    /// The light userdata with the address 0.
+    /// A light userdata holding a null pointer, used for `cjson.null`.
     pub const NULL: Value = Value::tagged(NULL_TAG, 0);
 
     #[inline]
@@ -170,7 +170,7 @@ impl Value {
         self.0
     }
 
-    /// Compares the bits. This differs from `==` only for NaN and zero.
+    /// Whether two values have identical bits. This differs from `==` only for NaN and signed zeros.
     #[inline]
     pub(crate) fn is(self, other: Value) -> bool {
         self.0 == other.0
@@ -191,7 +191,7 @@ impl Value {
     /// Returns the value as a `u32`, if that conversion is exact.
     #[inline]
     pub(crate) fn to_u32(self) -> Option<u32> {
-        /// After this is added to a small integer, the lowest bits of the sum are that integer.
+        /// Adding this constant to a small integer places that integer in the low bits of the sum's mantissa.
         const SHIFTER: f64 = (3u64 << 51) as f64;
         let integer = (self.float() + SHIFTER).to_bits() as u32;
         (f64::from(integer).to_bits() == self.0).then_some(integer)
@@ -231,7 +231,7 @@ impl fmt::Debug for Value {
 }
 
 impl From<f64> for Value {
-    /// A NaN keeps only its sign, because its other bits could be taken for a tag.
+    /// Wraps a number. A NaN is canonicalized, keeping only its sign, because its payload could be mistaken for a tag.
     #[inline]
     fn from(number: f64) -> Value {
         const QUIET_NAN: u64 = 0x7FF8 << 48;
@@ -261,9 +261,9 @@ impl From<bool> for Value {
 pub enum Error {
     /// A Lua error, with its error value.
     Raised(Value),
-    /// The memory limit is reached.
+    /// An allocation failed, or would exceed the memory limit.
     Memory,
-    /// The host has ended the script. Lua code cannot catch this.
+    /// The host aborted the script. Lua code cannot catch this error.
     Interrupted,
     /// A coroutine is yielding. This propagates only from `coroutine.yield` to `coroutine.resume`.
     Yield,

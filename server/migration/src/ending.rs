@@ -41,7 +41,7 @@ impl JobContext<'_> {
         self.end(has_moved);
     }
 
-    /// Fails a job that was never registered with the bus state machine.
+    /// Fails a job that was never registered with the cluster state machine.
     pub(crate) fn fail(&self, failure: Failure) {
         self.job.fail(failure);
         self.end(false);
@@ -60,7 +60,7 @@ impl JobContext<'_> {
         self.cluster.view(|machine| machine.replica_kinds()).0 == ReplicaKinds::WithValkey
     }
 
-    /// Makes Valkey replicas hide the keys of an import.
+    /// Announces an import to any Valkey replicas, so that they hide the imported keys until the import ends.
     pub(crate) fn announce_import(&self) {
         if !self.has_valkey_replicas() {
             return;
@@ -75,13 +75,13 @@ impl JobContext<'_> {
         self.tell_replicas(&words, || self.data.imports().begin(name, ranges.collect()));
     }
 
-    /// Announces the end of a previously announced import, even if the replicas have changed. Otherwise, Valkey would
-    /// hide its keys forever.
+    /// Tells the replicas that a previously announced import has ended, even if the set of replicas has changed since.
+    /// Without this message, a Valkey replica would hide the imported keys forever.
     fn announce_end(&self, has_moved: bool) {
         let imports = self.data.imports();
         let name = self.job.name.as_bytes();
-        // After a restart or a full sync, this node does not know which imports were announced, so assume that an
-        // inherited one was.
+        // After a restart or a full sync, this node does not know which imports were announced. If it inherited the
+        // import instead of starting it, assume that the import was announced.
         let is_inherited = matches!(self.job.failure(), Some(Failure::Inherited));
         if imports.contains(name) || is_inherited && self.has_valkey_replicas() {
             let state: &[u8] = if has_moved { b"SUCCESS" } else { b"FAILED" };
@@ -93,7 +93,8 @@ impl JobContext<'_> {
     fn tell_replicas(&self, words: &[&[u8]], record: impl FnOnce()) {
         let mut backoff = Backoff::default();
         while !self.data.is_replica() {
-            // Writes may be paused, for example while a master that just got its first slots waits for a lease.
+            // Retry while writes are paused. For example, a master that just got its first slots must wait for its
+            // lease (the cluster's time-limited permission to accept writes).
             let Some(step) = self.enter() else {
                 backoff.sleep();
                 continue;

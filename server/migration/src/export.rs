@@ -1,5 +1,6 @@
-//! The source side of a migration: sends a snapshot of each slot in turn, and forwards later writes to the slots
-//! already sent.
+//! The source side of a migration. It sends a snapshot of each slot in turn, and once a slot has been sent, forwards
+//! all later writes to that slot. Finally, it *holds* the slots (blocks commands for them) while ownership is
+//! transferred.
 //!
 //! ```text
 //!  write log   ──────┬────────┬────────┬─────────────────────┬──
@@ -28,7 +29,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use store::CommitStatus;
 
-/// The slots are paused for the ownership transfer once the unsent writes are down to this size.
+/// The slots are held for the ownership transfer once no more than this many bytes of writes remain unsent.
 const HOLD_LAG_BYTES: u64 = 256 * 1024;
 /// The approximate fixed memory cost of an export: one offset per slot, and buffers for the snapshot, the log and the
 /// connection.
@@ -131,7 +132,8 @@ impl JobContext<'_> {
 }
 
 impl Export<'_> {
-    /// Extends a failure message with an example key, if some key needs a module that the target has not reported.
+    /// If any migrating key needs a module that the target has not advertised, adds one such key to the failure
+    /// message.
     fn with_module_key(&self, failure: Failure) -> Failure {
         let JobContext { job, data, .. } = self.task;
         let first_key = |module| {
@@ -183,7 +185,8 @@ impl Export<'_> {
             export.out.watch.writes.are_taken_up_to(end)
                 && data.commits().commit_status(ticket) != CommitStatus::Pending
         })?;
-        // Keys can still expire or be evicted here. These deletions are not sent, because the target makes its own.
+        // Stop forwarding writes. Keys can still expire or be evicted on this node, but the target expires and evicts
+        // keys itself, so it does not need those deletions.
         self.out.watch.writes.follow_none();
         self.out.send(Message::Paused)?;
         self.await_message(Message::RequestFailover)?;
@@ -206,9 +209,9 @@ impl Export<'_> {
             }
             if !is_late && self.out.watch.is_overdue() {
                 is_late = true;
-                // A Balas target gets the slots only after responding on the bus, so the migration may still be
-                // aborted. For any other target, half-close the connection, so that it either takes the slots or
-                // disconnects.
+                // The slots have been held for too long, so try to abort. With a Balas target, that may still be
+                // possible, because it gets the slots only after responding on the cluster bus. For any other target,
+                // half-close the connection to make it either take the slots or disconnect.
                 task.give_up(Failure::HoldTimeout);
                 if !link.peer.is_balas {
                     link.socket.end_output();
@@ -238,7 +241,7 @@ impl Export<'_> {
             if let Some(offset) = snapshots.begin(slot) {
                 break offset;
             }
-            // A slow script has locked the slot. The link is kept alive meanwhile.
+            // A slow script has locked the slot. Keep the connection alive, and retry.
             self.out.watch.check()?;
             self.out.flush_buffer()?;
             self.out.link.keep_alive()?;
@@ -251,7 +254,8 @@ impl Export<'_> {
         })
     }
 
-    /// Sends the idle times and frequencies of the keys once, if the target has asked for them.
+    /// Sends the keys' LRU idle times and LFU access frequencies, if the target has requested them and they have not
+    /// been sent yet.
     fn send_usage(&mut self) -> Result<(), Failure> {
         if std::mem::take(&mut self.out.link.peer.wants_usage) {
             for message in self.task.usage_messages() {
@@ -301,7 +305,7 @@ impl Export<'_> {
         }
     }
 
-    /// Forwards the writes that are newer than their slots' snapshots.
+    /// Forwards the queued writes, which were made after their slot's snapshot was taken.
     fn forward(&mut self) -> Result<(), Failure> {
         self.out.watch.check()?;
         for _ in 0..self.out.watch.writes.pieces() {
@@ -322,7 +326,7 @@ impl ExportMonitor<'_> {
         self.held_since.is_some_and(|since| since.elapsed() > timeout)
     }
 
-    /// Collects the new writes. Fails if the export must end.
+    /// Queues new writes from the write log. Returns an error if the export must be aborted.
     fn check(&mut self) -> Result<(), Failure> {
         self.writes.collect()?;
         let (lag_bytes, limit_bytes) =

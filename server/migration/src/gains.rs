@@ -1,6 +1,8 @@
-//! Saves the RDB file soon after the shard gains slots, because the source will drop those keys from its own files.
+//! Saves the RDB file soon after this shard gains slots, because the previous owner will no longer persist the keys in
+//! those slots.
 //!
-//! This covers replicas and key-by-key migrations. The target of an atomic migration saves before it takes the slots.
+//! This is needed on replicas and after key-by-key migrations. The target of an atomic migration already saves before
+//! it takes the slots.
 
 use cluster::Routing;
 use config::Settings;

@@ -15,13 +15,13 @@ use session::ExclusiveAccess;
 use std::sync::atomic::Ordering::Relaxed;
 use store::{CommitStatus, EvictionPause, IndexProgress};
 
-/// How often the keys that have arrived are counted.
+/// How often the job's count of imported keys is updated.
 const COUNT_INTERVAL_MS: i64 = 100;
 
-/// Runs the commands of a migration.
+/// Executes the commands that an import receives from the source.
 pub trait CommandApplier {
-    /// Starts a batch of commands. Must be called each time this thread acquires either exclusive access (which stops
-    /// all other commands) or the lock that keeps other threads from getting it.
+    /// Starts a batch of commands. Must be called each time this thread acquires exclusive access (which stops all
+    /// other commands), and each time it takes the lock that blocks exclusive access.
     fn begin_batch(&mut self);
 
     /// Runs a command. `slot` is the slot of its first argument, if that is a key.
@@ -52,7 +52,7 @@ pub enum ApplyResult {
 /// How far the target's replicas and search indexes have caught up with the snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Progress {
-    /// The sum of the offsets of the replicas.
+    /// The sum of the replicas' acknowledged offsets, each capped at the end of the snapshot.
     replicas: u64,
     indexes: IndexProgress,
 }
@@ -62,7 +62,8 @@ struct Import<'t> {
     link: Link<'t>,
     applier: Box<dyn CommandApplier + Send>,
     has_keys: bool,
-    /// Set while the import has keys and this node cannot evict, so that a lack of memory fails the import, not clients' writes.
+    /// Suspends memory limit enforcement for clients, so that running out of memory fails the import instead of client
+    /// writes. Held while there are imported keys and this node cannot evict.
     eviction_pause: Option<EvictionPause<'t>>,
     /// The write log offset at which the imported snapshot ends.
     snapshot_end: Option<u64>,
@@ -70,7 +71,8 @@ struct Import<'t> {
     progress: Option<(Progress, i64)>,
     /// The replicas that have not reached `snapshot_end` in time.
     lagging: Vec<String>,
-    /// The dataset's change count at the end of the snapshot. `is_saving` is set once a save has been started for it.
+    /// The dataset's change count at the end of the snapshot, which an RDB save must cover. `is_saving` is set once the
+    /// import has started that save.
     changes_to_save: u64,
     is_saving: bool,
     /// The lowest estimate so far of the additional memory that the search indexes need, and when it was made.
@@ -111,7 +113,7 @@ impl JobContext<'_> {
         self.conclude();
     }
 
-    /// Records the import in the state machine, and waits until its slots are hidden from clients.
+    /// Records the import in the cluster state machine, and waits until the imported slots are hidden from clients.
     fn begin_import(&self) -> Result<(), Failure> {
         let job = self.job;
         let mut backoff = Backoff::default();
@@ -153,19 +155,21 @@ fn unsaved() -> Failure {
 }
 
 impl Import<'_> {
-    /// Applies the source's commands up to FAILOVER-GRANTED, and waits until this shard has all of them.
+    /// Applies the source's commands up to FAILOVER-GRANTED, and waits until they reach this node's replicas and AOF.
     fn receive_all(&mut self) -> Result<(), Failure> {
         let JobContext { job, data, cluster, .. } = self.task;
         let mut pace = Throttle::default();
         self.link.write_unchecked(b"+OK\r\n")?;
-        // Wait until the replicas know about the import, because the bus can be slower than the replication stream. A
-        // replica that is promoted must know to delete the imported keys.
+        // A promoted replica must know about the import in order to delete the imported keys. Replicas learn of it over
+        // the cluster bus, which can be slower than the replication stream, so wait for their confirmation before
+        // applying any keys.
         let mut backoff = Backoff::default();
         while self.task.stage() != Some((Stage::Importing, true)) {
             self.task.check()?;
             backoff.sleep();
         }
-        // Keys that an earlier, unfinished migration has left here are deleted, or they would reappear with the slots.
+        // Delete any keys left by an earlier, unfinished migration. They would become visible once this node owns the
+        // slots.
         if job.slots.iter().any(|slot| data.keys_in_slot(slot) > 0) {
             self.task.delete_keys();
         }
@@ -255,8 +259,8 @@ impl Import<'_> {
         let mut backoff = Backoff::default();
         while let Some((Stage::Prepared, _)) = self.task.stage() {
             if let Err(failure) = self.link.receive(0).and_then(|_| self.link.next_message()) {
-                // A Redis or Valkey source may resume serving the slots, so abort. A Balas source still responds on the
-                // bus.
+                // A Redis or Valkey source may resume serving the slots, so abort. With a Balas source, only record the
+                // failure: ownership can still be decided over the cluster bus.
                 return if self.link.peer.is_balas {
                     self.task.job.fail(failure)
                 } else {
@@ -267,8 +271,8 @@ impl Import<'_> {
         }
     }
 
-    /// Asks the source to pause the slots once the replicas, search indexes and files have the snapshot, so that the
-    /// pause is short.
+    /// Asks the source to pause the slots once the replicas, the search indexes and the AOF or RDB file have caught up
+    /// with the snapshot. Waiting for them first keeps the pause short.
     fn request_pause_if_due(&mut self, has_more: bool) -> Result<(), Failure> {
         let Some(offset) = self.snapshot_end else { return Ok(()) };
         self.lagging = self.replicas_behind(offset);
@@ -317,7 +321,7 @@ impl Import<'_> {
             self.least_growth.0 = u64::MAX;
             return Ok(false);
         }
-        // The wait ends after a node timeout without progress, because writes can keep the indexes behind for ever.
+        // Give up after a node timeout without progress: under continuous writes, the indexes might never catch up.
         self.least_growth = self.least_growth.min((bytes, now_ms));
         let is_stuck = now_ms.abs_diff(self.least_growth.1) > self.task.settings().cluster_node_timeout_ms;
         if is_stuck { Err(Failure::OutOfMemory) } else { Ok(true) }
@@ -391,7 +395,7 @@ impl Import<'_> {
         behind.map(|replica| replica.address()).collect()
     }
 
-    /// Writes the log to the AOF, if there is one.
+    /// Writes pending write log entries to the AOF, if there is one. Also fsyncs if `must_sync` is set.
     fn sync_aof(&self, must_sync: bool) -> Result<(), Failure> {
         let written = self.task.disk.aof().catch_up(must_sync);
         written
@@ -434,7 +438,8 @@ impl Import<'_> {
                     Some(slot)
                 }
                 EntryKind::WithoutData if is(b"SELECT") => None,
-                // The slots are hidden, so a transaction needs no isolation.
+                // Skip entries such as MULTI and EXEC: the slots are hidden from clients, so transactions need no
+                // isolation.
                 EntryKind::WithoutData => continue,
                 _ if is(b"FUNCTION") && argv.len() == 3 && argv.get(1).eq_ignore_ascii_case(b"LOAD") => {
                     if let Some(step) = step.take() {

@@ -1,4 +1,4 @@
-//! A migration as operators see it. State names and messages match Valkey's.
+//! The state and statistics of a migration job, as reported to operators. State names and messages match Valkey's.
 
 use cluster_bus::{MigrationId, NodeId, SlotSet, Stage, Transfer};
 use os::clock;
@@ -79,7 +79,7 @@ pub(crate) enum Failure {
     Other(String),
 }
 
-/// One migration. Its thread changes it; other crates can only [cancel](crate::Migrations::cancel) it.
+/// A single migration, updated by its own thread. Other crates can only read or [cancel](crate::Migrations::cancel) it.
 pub struct Job {
     pub(crate) name: MigrationId,
     pub(crate) operation: Operation,
@@ -88,7 +88,7 @@ pub struct Job {
     pub(crate) ranges: String,
     pub(crate) source: NodeId,
     pub(crate) target: NodeId,
-    /// When the job was created. All its timestamps are in Unix time.
+    /// When the job was created. Like the job's other timestamps, this is Unix time.
     pub(crate) created_ms: i64,
     status: Mutex<Status>,
     pub(crate) acked_ms: AtomicI64,
@@ -103,7 +103,7 @@ pub struct Job {
     pub(crate) evicts_volatile: AtomicBool,
     /// The size of the writes that an export has not sent yet.
     pub(crate) lag_bytes: AtomicU64,
-    /// The size of the values that the snapshot of an export has copied, because commands were about to change them.
+    /// The size of the values copied to preserve an export's snapshot, because commands were about to modify them.
     pub(crate) copied_bytes: AtomicU64,
     /// How long commands for the slots were paused during the handover.
     pub(crate) hold_micros: AtomicU64,
@@ -215,7 +215,8 @@ impl Job {
         self.status.lock().failure.get_or_insert(why);
     }
 
-    /// Ends a job that requested an import, because that import has started as the job `import`.
+    /// Ends this job, which only requested an import, now that the import is running as the job `import`. Any recorded
+    /// failure carries over.
     pub(crate) fn hand_over_to(&self, import: &Job) {
         import.status.lock().failure = self.failure();
         self.set_state(State::Success);
@@ -240,7 +241,7 @@ impl Job {
     }
 }
 
-/// The description in log lines.
+/// Formats the job for log messages.
 impl fmt::Display for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Job { name, ranges, .. } = self;

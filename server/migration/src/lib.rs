@@ -1,9 +1,9 @@
-//! Atomic slot migration: moves the keys in a set of slots to another master, using Valkey's protocol. The bus state
-//! machine transfers ownership separately. `docs/internals/slot-migration.md` describes both.
+//! Atomic slot migration: moves the keys in a set of slots to another master, using Valkey's protocol. Slot ownership
+//! is transferred separately, by the cluster bus state machine. `docs/internals/slot-migration.md` describes both.
 //!
 //! [`Migrations`] manages a node's migrations. Each is a [`Job`] with its own thread, so IO threads never encode, apply
 //! or delete migrated keys. Start with [`Migrations::export`] for the source side, and [`Migrations::import`] for the
-//! target side, which runs commands through an [`CommandApplier`].
+//! target side, which runs commands through a [`CommandApplier`].
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod gains;
@@ -50,7 +50,7 @@ pub struct Migrations {
     replication: Arc<Replication>,
     disk: Arc<Disk>,
     cluster: Arc<Cluster>,
-    /// The jobs, newest first. This lock is taken before the state machine's.
+    /// The jobs, newest first. Lock order: take this lock before the cluster state machine's lock.
     jobs: Mutex<VecDeque<Arc<Job>>>,
     /// Counters from finished threads, kept for reuse.
     idle_stats: Mutex<Vec<Arc<ThreadStats>>>,
@@ -172,8 +172,8 @@ impl Migrations {
         name
     }
 
-    /// Starts importing slots over a client connection that is still waiting for the reply to ESTABLISH. The applier is
-    /// dropped when the connection must be closed.
+    /// Starts importing slots over a client connection that is still waiting for the reply to CLUSTER SYNCSLOTS
+    /// ESTABLISH. Drops `applier` when it is time to close the connection.
     pub fn import(
         self: &Arc<Self>,
         (name, source): (MigrationId, NodeId),
@@ -199,7 +199,8 @@ impl Migrations {
         self.stop(job, Failure::Cancelled)
     }
 
-    /// Fails the migrations that a flush affects. Must be called when a database (`None`) or a slot is emptied.
+    /// Fails the migrations affected by a flush. Must be called whenever a slot or a whole database is flushed. For a
+    /// database, pass `None`.
     pub fn note_flush(&self, slot: Option<Slot>) {
         self.running()
             .iter()
@@ -233,8 +234,9 @@ impl Migrations {
         if !self.cluster.has_transfers() || self.data.is_replica() || self.data.loading().is_alone() {
             return;
         }
-        // Read the running jobs before the state machine's migrations. A job ends after its migration, so in the
-        // opposite order, a migration that has just finished would look inherited.
+        // Read the running jobs before the state machine's transfers. A transfer without a running job counts as
+        // inherited, so in the opposite order, a migration that finished between the two reads would look inherited.
+        // This order is safe because a job outlives its transfer.
         let running: Vec<MigrationId> =
             jobs.iter().filter(|job| job.is_running()).map(|job| job.name).collect();
         let mut inherited: Vec<Transfer> =
@@ -307,7 +309,7 @@ impl JobContext<'_> {
         self.cluster.view(|machine| machine.stage_of(&self.job.name)).filter(|_| !self.data.is_replica())
     }
 
-    /// Fails if the migration cannot succeed any more.
+    /// Returns an error if the migration can no longer succeed.
     fn check(&self) -> Result<(), Failure> {
         match (self.job.failure(), self.stage(), self.job.operation) {
             (Some(failure), ..) => Err(failure),

@@ -25,13 +25,13 @@ const MESSAGES_MAX_BYTES: usize = 64 * 1024;
 const HANDOVER: &[u8] = b"balas-handover";
 /// Capability: the target wants the keys' [LRU/LFU data](crate::usage).
 pub(crate) const USAGE: &str = "balas-usage";
-/// Prefixes for the numbers that report the [`MemorySize`] of the source's keys.
+/// Prefixes of the CAPA arguments that report the [`MemorySize`] of the source's keys.
 pub(crate) const BYTES: &str = "balas-bytes=";
 pub(crate) const VOLATILE_BYTES: &str = "balas-volatile-bytes=";
-/// The same sizes for a target that compresses strings.
+/// Like `BYTES` and `VOLATILE_BYTES`, but for the sizes that apply if the target compresses strings.
 pub(crate) const STORED_BYTES: &str = "balas-stored-bytes=";
 pub(crate) const STORED_VOLATILE_BYTES: &str = "balas-stored-volatile-bytes=";
-/// The prefix for the latest version of the source's search index catalog.
+/// The prefix of the CAPA argument that reports the latest version of the source's search index catalog.
 pub(crate) const CATALOG: &str = "balas-catalog=";
 
 /// The subcommands of CLUSTER SYNCSLOTS that follow the handshake.
@@ -53,7 +53,7 @@ pub(crate) struct Link<'t> {
     pub peer: PeerInfo,
     /// Keeps the write log Valkey-compatible during an export, until the target identifies itself as Balas.
     pub valkey_reader: Option<replication::ValkeyReader>,
-    /// A message that has arrived during a write.
+    /// A parsed message that `next_message` has not returned yet, such as one that arrived during a write.
     unread: Option<Message>,
     /// When data last arrived from the peer, in monotonic time.
     heard_ms: i64,
@@ -130,7 +130,8 @@ impl<'t> Link<'t> {
         }
     }
 
-    /// Connects to the other node, logs in, and sends CLUSTER SYNCSLOTS with these arguments and the slots of the job.
+    /// Connects to the peer, authenticates, and sends CLUSTER SYNCSLOTS followed by `head` and the job's name and
+    /// slots.
     pub(crate) fn open(task: &'t JobContext<'t>, head: &[&[u8]]) -> Result<Link<'t>, Failure> {
         let job = task.job;
         let other = job.operation.peer();
@@ -230,7 +231,7 @@ impl<'t> Link<'t> {
         self.write(bytes, &mut || Ok(()))
     }
 
-    /// Sends all bytes. While the socket is full, calls `check`, and aborts if that fails.
+    /// Sends all of `bytes`. While the socket's send buffer is full, calls `check` periodically and aborts if it fails.
     pub(crate) fn write(
         &mut self,
         mut bytes: &[u8],

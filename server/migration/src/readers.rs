@@ -1,5 +1,5 @@
-//! Backpressure from the write log's readers: the replicas and the AOF. A migration can append faster than they read,
-//! so it waits for them. Otherwise, client writes would be delayed instead.
+//! Backpressure from the write log's readers: the replicas and the AOF. A migration can append to the log faster than
+//! they consume it, which would delay client writes, so the migration is throttled.
 
 use crate::JobContext;
 use crate::job::Failure;
@@ -15,7 +15,8 @@ const PROGRESS_MS: i64 = 500;
 /// Decides when a migration may append more to the log.
 #[derive(Default)]
 pub(crate) struct Throttle {
-    /// The log's first offset, and when it last changed.
+    /// The oldest offset retained in the log, and the last time (monotonic ms) that it advanced or no reader was
+    /// lagging.
     progress: (u64, i64),
 }
 
@@ -50,14 +51,14 @@ impl Backoff {
 }
 
 impl JobContext<'_> {
-    /// Starts a step that changes keys, during which no thread can get exclusive access. Returns `None` on a replica,
-    /// or while writes are paused.
+    /// Starts a step that modifies keys. Until the returned guard is dropped, no thread can get exclusive access to the
+    /// server. Returns `None` on a replica, or while writes are paused.
     pub(crate) fn enter(&self) -> Option<OrderedGuard<'_, ()>> {
         Some(self.gate.enter_background())
             .filter(|_| !self.data.is_replica() && !self.data.are_writes_paused())
     }
 
-    /// Like [`JobContext::enter`], but waits for the end of a pause. Fails if the migration has failed.
+    /// Like [`JobContext::enter`], but waits while writes are paused. Returns an error if the migration has failed.
     pub(crate) fn await_step(&self) -> Result<OrderedGuard<'_, ()>, Failure> {
         let mut backoff = Backoff::default();
         loop {

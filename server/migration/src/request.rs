@@ -6,7 +6,7 @@ use crate::link::{Link, TICK_MS};
 use os::clock;
 use std::time::Duration;
 
-/// The time in which the source must connect to this node.
+/// How long to wait for the source to connect back to this node.
 const CONNECT_BACK_MS: i64 = 10_000;
 
 impl JobContext<'_> {

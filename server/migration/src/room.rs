@@ -11,11 +11,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use store::Invalidations;
 use store::{MemoryLimitAction, import_overshoot_bytes};
 
-/// The memory that a target keeps free if it cannot evict. It covers what a failed import cannot release: the first key
-/// in a database allocates that database's per-slot tables, and deleting the imported keys fills the replication
-/// backlog.
+/// The headroom that a target keeps if it cannot evict. This covers memory that stays in use after a failed import: the
+/// per-slot tables allocated for a database's first key, and the replication backlog filled by deleting the imported
+/// keys.
 const SPARE_BYTES: u64 = 2 << 20;
-/// The approximate memory that a key takes in its hash table.
+/// The approximate hash table overhead per key.
 const TABLE_BYTES_PER_KEY: u64 = 12;
 
 /// The memory used by a group of keys.
@@ -36,7 +36,7 @@ impl std::iter::Sum for MemorySize {
 }
 
 impl JobContext<'_> {
-    /// Measures the keys of slots, a few at a time.
+    /// Yields the memory usage of the keys in `slots`, one small batch of keys at a time.
     pub(crate) fn sizes(&self, slots: impl Iterator<Item = Slot>) -> impl Iterator<Item = MemorySize> {
         self.sizes_by(slots, Entry::memory_bytes)
     }
@@ -63,7 +63,8 @@ impl JobContext<'_> {
             && (!settings.maxmemory_policy.is_volatile() || has_volatile_keys())
     }
 
-    /// Fails early if the announced imports would not fit even with eviction, so that no keys are evicted needlessly.
+    /// Records the import size announced by the source, and fails if the running imports would not fit even with
+    /// eviction. Failing early avoids evicting keys needlessly.
     pub(crate) fn admit(&self, announced: MemorySize) -> Result<(), Failure> {
         self.job.announced_bytes.store(announced.bytes, Relaxed);
         let has_limit = self.data.lacks_room_for(u64::MAX);
@@ -117,7 +118,7 @@ impl JobContext<'_> {
     /// Whether the import must wait because memory is nearly full and strings are about to be compressed. Waiting
     /// avoids needless failures and evictions.
     pub(crate) fn must_await_compression(&self) -> bool {
-        /// The memory that the commands from one socket read may add.
+        /// An allowance for the memory allocated by the commands in the next socket read.
         const NEXT_BYTES: u64 = 256 << 10;
         self.data.lacks_room_for(SPARE_BYTES + NEXT_BYTES) && self.data.is_compression_pending()
     }
@@ -128,7 +129,7 @@ impl JobContext<'_> {
         if !data.lacks_room_for(0) || !self.can_evict() {
             return false;
         }
-        // While a slow script runs, keys must not disappear.
+        // Postpone eviction while a slow script is running: keys must not disappear in the middle of a script.
         let Some(step) = self.enter().filter(|_| !data.busy().is_any()) else { return true };
         let mut changes = Invalidations::default();
         let evicted = data.eviction().evicted_keys();

@@ -1,8 +1,8 @@
 //! Transfers the keys' LRU idle times and LFU counters to the target, so that it does not evict hot keys before cold
 //! ones.
 //!
-//! `CLUSTER SYNCSLOTS USAGE db key usage [key usage ...]`. A usage is five bytes: the LFU counter, and the idle seconds in
-//! big-endian order.
+//! The message format is `CLUSTER SYNCSLOTS USAGE db key usage [key usage ...]`. Each `usage` is five bytes: the LFU
+//! counter, followed by the idle time in seconds as a big-endian `u32`.
 
 use crate::JobContext;
 use crate::walk::walk;
@@ -15,7 +15,7 @@ use protocol::{Argv, Slot};
 use store::encode_syncslots;
 
 impl JobContext<'_> {
-    /// Returns the messages for all keys of the migration.
+    /// Returns encoded USAGE messages covering all keys in the migrating slots.
     pub(crate) fn usage_messages(&self) -> impl Iterator<Item = Vec<u8>> {
         let config = self.settings().lfu_config();
         walk(self.data, self.job.slots.iter(), move |db, entries| {

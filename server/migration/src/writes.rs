@@ -23,21 +23,22 @@ pub(crate) struct PendingWrites<'l> {
     /// The offset of the next entry, and the database that is selected there.
     offset: u64,
     db: usize,
-    /// For each slot, the offset of its snapshot. `u64::MAX` if it has none.
+    /// For each slot, the log offset at which its snapshot was taken, or `u64::MAX` if its writes are not being
+    /// collected.
     offsets: Box<[u64]>,
     queue: VecDeque<WriteBatch>,
     /// Memory accounting for `queue`.
     charge: MemoryCharge,
 }
 
-/// Whole commands for one database.
+/// A batch of complete, encoded commands for one database.
 pub(crate) struct WriteBatch {
     pub db: usize,
     pub commands: Vec<u8>,
 }
 
 impl<'l> PendingWrites<'l> {
-    /// Starts reading at `cursor`. Requires: the next log entry selects its database.
+    /// Starts reading at `cursor`. Requires: the next write in the log is preceded by a SELECT.
     pub(crate) fn new(log: &'l WriteLog, cursor: Cursor) -> PendingWrites<'l> {
         PendingWrites {
             log,
@@ -69,7 +70,7 @@ impl<'l> PendingWrites<'l> {
         self.queue.len()
     }
 
-    /// Whether all writes before an offset of the log have been taken.
+    /// Whether all writes before the log offset `offset` have been collected and dequeued.
     pub(crate) fn are_taken_up_to(&self, offset: u64) -> bool {
         self.offset >= offset && self.queue.is_empty()
     }
@@ -80,7 +81,7 @@ impl<'l> PendingWrites<'l> {
         Some(piece)
     }
 
-    /// Reads the log to its end.
+    /// Reads to the end of the log, and queues the writes that must be forwarded.
     pub(crate) fn collect(&mut self) -> Result<(), Failure> {
         let end = self.log.end();
         if self.cursor.get() >= end {

@@ -1,9 +1,9 @@
 //! Bindings to the mimalloc allocator, built with size classes in 8-byte steps. `os::memory` wraps them as the global
 //! allocator.
 //!
-//! `build.rs` compiles the C sources bundled with `libmimalloc-sys`. That crate's own build uses 16-byte steps. Only
-//! CFLAGS could change that, and a package cannot set CFLAGS for `cargo install`. No code refers to that crate, so its
-//! library is not linked.
+//! `build.rs` compiles the C sources bundled with `libmimalloc-sys`, because that crate's own build uses 16-byte steps.
+//! Its step size can be changed only through CFLAGS, which a package cannot set for `cargo install`. No code refers to
+//! `libmimalloc-sys`, so its copy of the library is not linked.
 #![no_std]
 #![allow(unsafe_code)]
 

@@ -1,4 +1,6 @@
-//! The `in-sync` thread, which monitors the replicas of a synchronous master, and the status reported to operators.
+//! The `in-sync` thread, which monitors a master's replicas under synchronous replication. Also builds the status
+//! report for operators. The *in-sync set* consists of the replicas that must acknowledge a write before the client
+//! gets its reply.
 
 use crate::stall::Stalls;
 use cluster::Cluster;
@@ -12,7 +14,8 @@ use store::Commits;
 
 const PERIOD: Duration = Duration::from_millis(100);
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
-/// An IO thread is considered busy once its batch runs this long. It may then have unread acknowledgments.
+/// An IO thread is considered busy once a batch of commands has run this long. A busy thread may not have read the
+/// replicas' latest acknowledgments.
 const BUSY_MS: i64 = 100;
 /// How long a status must persist before it is logged. This is longer than a replica needs to join the in-sync set.
 const LOG_AFTER_MS: i64 = 700;

@@ -43,7 +43,7 @@ pub struct Server {
     /// `None` unless the process is a Sentinel.
     pub sentinel: Option<Arc<Sentinel>>,
     pub shutdown: Shutdown,
-    /// 40 hex digits, new for each process.
+    /// A random ID of 40 hex digits, generated at each startup.
     pub run_id: String,
     pub started_ms: i64,
     /// Set before the acceptor thread starts.
@@ -52,7 +52,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server in the state "loading". Fails if nodes.conf cannot be read or written.
+    /// Creates a server that starts out in the loading state. Fails if TLS cannot be configured, or if nodes.conf
+    /// cannot be read or written.
     ///
     /// In Sentinel mode, `sentinel_conf` holds the `sentinel` lines of the configuration file.
     pub fn new(config: Config, sentinel_conf: Option<sentinel::Conf>) -> io::Result<Server> {

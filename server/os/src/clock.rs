@@ -21,13 +21,14 @@ pub fn note_wait() {
     HAS_WAITED.set(true);
 }
 
-/// Whether this thread has called [`note_wait`] since [`read_for_commands`].
+/// Whether this thread has called [`note_wait`] since its last call to [`read_for_commands`].
 #[inline]
 pub fn has_waited() -> bool {
     HAS_WAITED.get()
 }
 
-/// Returns the milliseconds since the Unix epoch, and the nanoseconds until the next millisecond.
+/// Returns the milliseconds since the Unix epoch, and the nanoseconds until the next millisecond. Clears the flag set
+/// by `note_wait`.
 #[inline]
 pub fn read_for_commands() -> (i64, u64) {
     HAS_WAITED.set(false);
@@ -47,15 +48,15 @@ pub fn now_micros() -> i64 {
     seconds * 1_000_000 + i64::from(nanos / 1000)
 }
 
-/// Returns the seconds since the Unix epoch, and the nanoseconds since the last second.
+/// Returns the Unix time as whole seconds and subsecond nanoseconds.
 #[inline]
 fn wall() -> (i64, u32) {
     let now = clock_gettime(ClockId::Realtime);
     (now.tv_sec, now.tv_nsec as u32)
 }
 
-/// Returns the steady clock in milliseconds. It cannot be set, and keeps running while the process is stopped or the
-/// machine is suspended. All deadlines use this clock.
+/// Reads the steady clock, in milliseconds. This monotonic clock cannot be set, and keeps running while the process is
+/// stopped or the machine is suspended. All deadlines use it.
 pub fn steady_ms() -> i64 {
     let now = clock_gettime(platform::server::STEADY_CLOCK);
     now.tv_sec * 1000 + now.tv_nsec / 1_000_000

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 static REPORTED: AtomicBool = AtomicBool::new(false);
 
-/// Makes each panic log a report and end the process: with exit code 1 if `use-exit-on-panic` is set,
-/// otherwise by SIGABRT.
+/// Installs a panic hook that logs a crash report and terminates the process: with exit code 1 if `use-exit-on-panic`
+/// is set, and otherwise with SIGABRT.
 pub fn report_panics(exit_on_panic: bool) {
     std::panic::set_hook(Box::new(move |info| {
         // Let stemmer panics unwind: the stemmer is stateless, and its only caller catches them.
@@ -33,7 +33,7 @@ pub fn by_signal(signal: Signal) -> ! {
     std::process::abort();
 }
 
-/// Logs a report with these lines and a stack trace. Only the first thread that crashes does so.
+/// Logs a crash report containing `lines` and a stack trace. If several threads crash, only the first logs a report.
 fn report(lines: &[String]) {
     if REPORTED.swap(true, Ordering::SeqCst) {
         return;

@@ -14,7 +14,7 @@ pub fn offset_ms() -> i64 {
     OFFSET_MS.load(Relaxed)
 }
 
-/// Requires: no command is running.
+/// Sets how far this clock is ahead of the wall clock. Requires: no command is running.
 pub fn set_offset_ms(offset_ms: i64) {
     OFFSET_MS.store(offset_ms, Relaxed);
 }

@@ -31,8 +31,8 @@ pub fn is_executable(path: &str) -> bool {
     access(path, AccessFlags::X_OK).is_ok()
 }
 
-/// Checks that this process could write or create `path`, without touching it. A read-only mount only logs a warning,
-/// because configuration checks often run with one on purpose.
+/// Checks that this process could write or create `path`, without modifying it. On a read-only file system, logs a
+/// warning instead of failing, because configuration checks are often run against a read-only mount on purpose.
 pub fn check_writable(path: &Path) -> io::Result<()> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let verdict = match path.metadata() {
@@ -53,7 +53,7 @@ pub fn check_writable(path: &Path) -> io::Result<()> {
     Ok(verdict?)
 }
 
-/// Removes the files of unfinished background saves and full syncs when the process ends.
+/// Removes the temporary files of unfinished background saves and full syncs. Called at exit.
 pub fn remove_temporary() {
     for name in [temporary_background_dump(), temporary_full_sync(), temporary_received()] {
         // Ignore errors, because these files usually do not exist.

@@ -1,4 +1,4 @@
-//! The sockets of the HTTP port. CONFIG SET replaces them, and the `http` thread accepts their connections.
+//! The listening sockets for `http-port`. CONFIG SET can replace them while the `http` thread is accepting connections.
 
 use crate::listen::bind_each;
 use config::Settings;
@@ -22,7 +22,7 @@ struct Sockets {
     accepted: usize,
 }
 
-/// An event of the HTTP port.
+/// An event reported by the HTTP listeners.
 pub enum HttpEvent {
     Connection(TcpStream, SocketAddr),
     /// The port or the addresses have changed, so the existing connections must be closed.
@@ -45,8 +45,8 @@ impl HttpListeners {
         Ok(())
     }
 
-    /// Releases the port for the next process. At exit, the kernel would release it only after freeing all of this
-    /// process's memory.
+    /// Closes the sockets before exit, so that a new process can bind the port immediately. Left open, they would be
+    /// released only after the kernel had freed all of this process's memory.
     pub fn close(&self) {
         let mut sockets = self.0.lock();
         sockets.registered.clear();

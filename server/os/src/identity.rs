@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 const REDIS_VERSION_OF_VALKEY: &str = "7.2.4";
 
 static IS_VALKEY: AtomicBool = AtomicBool::new(false);
-/// `extended-redis-compatibility`
+/// The value of `extended-redis-compatibility`, which makes replies say "Redis" even under the Valkey identity.
 static REPLIES_NAME_REDIS: AtomicBool = AtomicBool::new(false);
 
 pub fn set(identity: Identity, replies_name_redis: bool) {
@@ -22,12 +22,12 @@ pub fn set(identity: Identity, replies_name_redis: bool) {
     REPLIES_NAME_REDIS.store(replies_name_redis, Relaxed);
 }
 
-/// Returns the identity in the log, on the command line and in scripts.
+/// Returns the configured identity, which is used in the log, on the command line and in scripts.
 pub fn own() -> Identity {
     if IS_VALKEY.load(Relaxed) { Identity::Valkey } else { Identity::Redis }
 }
 
-/// Returns the identity in HELLO, LOLWUT, and the errors that clients recognize by their text.
+/// Returns the identity used in HELLO, LOLWUT, and errors that clients recognize by their text.
 pub fn in_replies() -> Identity {
     if REPLIES_NAME_REDIS.load(Relaxed) { Identity::Redis } else { own() }
 }
@@ -51,7 +51,7 @@ pub fn choose(of_redis: &'static str, of_valkey: &'static str) -> &'static str {
     if own() == Identity::Valkey { of_valkey } else { of_redis }
 }
 
-/// Returns a text such as `Redis 8.2.3`.
+/// Returns the server name and version, such as `Redis 8.2.3`.
 pub fn title_and_version() -> String {
     format!("{} {}", own().title(), version_of(own()))
 }

@@ -62,9 +62,9 @@ pub use socket::{Socket, write_some};
 pub use text::{breaks_line, one_line, truncated};
 pub use tls::{Tls, seconds_left};
 
-/// The Redis version that Balas reports: the newest whose core commands are all implemented. With 8.4 or later,
-/// `redis-cli` would move slots with CLUSTER MIGRATION, which works only between Balas nodes.
+/// The Redis version that Balas reports: the newest whose core commands are all implemented. Reporting 8.4 or later
+/// would make `redis-cli` move slots with CLUSTER MIGRATION, which Balas supports only between Balas nodes.
 pub const REDIS_VERSION: &str = "8.2.3";
-/// The version under `server-identity valkey`.
+/// The Valkey version that Balas reports with `server-identity valkey`.
 pub const VALKEY_VERSION: &str = "9.1.0";
 pub const BALAS_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -1,4 +1,4 @@
-//! The limits of the process, and the resources that it has used.
+//! The process's resource limits and resource usage.
 
 use crate::{clock, log, memory};
 use config::container::usable_memory_bytes;
@@ -12,8 +12,8 @@ use std::sync::OnceLock;
 /// File descriptors that are reserved for files, listening sockets and links between nodes.
 const RESERVED_FILES: u64 = 32;
 
-/// File descriptors that are requested in addition if the hard limit allows it: for many IO threads, for the links of a
-/// large cluster, and for `maxclients-reserved`.
+/// Extra file descriptors to request if the hard limit allows. They cover large numbers of IO threads or cluster links,
+/// and `maxclients-reserved`.
 const SPARE_FILES: u64 = 4096;
 /// The number of file descriptors just below the limit that are withheld from clients, so that files can still be
 /// saved.
@@ -44,8 +44,8 @@ pub fn has_memory_for(bytes: u64) -> bool {
         && (bytes < ESTIMATED_BYTES_MIN || available().is_none_or(|available| bytes <= available))
 }
 
-/// Whether `descriptor` is in the reserved range just below the limit. The kernel always assigns the lowest free
-/// descriptor.
+/// Whether `descriptor` is in the reserved range just below the open file limit. The kernel always assigns the lowest
+/// free descriptor, so receiving one in this range means that the process has nearly run out.
 pub fn is_among_last_files(descriptor: RawFd) -> bool {
     let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     u64::from(descriptor.unsigned_abs()) + LAST_FILES >= limit
@@ -59,7 +59,7 @@ pub fn raise_open_files(maxclients: usize) -> Result<(), usize> {
     // Only a privileged process can raise the hard limit. Any process can raise the soft limit up to the hard one.
     let is_raised = hard < wanted && setrlimit(Resource::RLIMIT_NOFILE, ample, ample).is_ok();
     if !is_raised && soft < ample.min(hard) {
-        // The result is checked below.
+        // Ignore errors: the resulting limit is read back below.
         let _ = setrlimit(Resource::RLIMIT_NOFILE, ample.min(hard), hard);
     }
     let now = getrlimit(Resource::RLIMIT_NOFILE).map_or(soft, |(soft, _)| soft);
@@ -160,7 +160,7 @@ fn cpu(who: UsageWho) -> CpuSeconds {
         .unwrap_or_default()
 }
 
-/// Returns the system as INFO shows it, such as `Linux 6.1.0 x86_64`.
+/// Returns the OS name, release and architecture for INFO, such as `Linux 6.1.0 x86_64`.
 pub fn operating_system() -> String {
     nix::sys::utsname::uname().map_or_else(
         |_| std::env::consts::OS.to_owned(),

@@ -25,7 +25,7 @@ pub struct Listeners {
 struct OpenSockets {
     tcp: Vec<TcpPort>,
     unix: Option<UnixListener>,
-    /// The next token. Tokens are never used again, because an event may arrive after its socket was closed.
+    /// The next token to assign. Tokens are never reused, because an event may arrive after its socket was closed.
     tokens: usize,
 }
 
@@ -35,20 +35,20 @@ struct TcpPort {
     is_tls: bool,
 }
 
-/// A connection that was accepted.
+/// A newly accepted client connection.
 pub struct AcceptedConnection {
     pub stream: AcceptedStream,
     /// The address of the client.
     pub peer: String,
     /// The address of this server.
     pub local: String,
-    /// `None` for a Unix socket.
+    /// The client's IP address, or `None` for a Unix socket.
     pub ip: Option<IpAddr>,
 }
 
 pub enum AcceptedStream {
     Plain(Socket),
-    /// The client will begin a TLS handshake.
+    /// A connection to the TLS port, before its handshake.
     Tls(TcpStream),
 }
 
@@ -102,9 +102,8 @@ impl Listeners {
         std::os::unix::net::SocketAddr::from_pathname(path).and(usable).map_err(unix_failure)
     }
 
-    /// Replaces the TCP sockets by those for the addresses and ports in `settings`. The old sockets are
-    /// closed first, because the new addresses may overlap with them. After an error, only the Unix socket is
-    /// left.
+    /// Rebinds the TCP sockets to the addresses and ports in `settings`. The old sockets are closed first, because the
+    /// new addresses may overlap with them, and are not restored on error. The Unix socket is unaffected.
     pub fn listen_to(&self, settings: &Settings) -> io::Result<()> {
         let mut open = self.open.lock();
         open.tcp.clear();
@@ -160,8 +159,8 @@ fn unix_failure(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("Failed opening Unix socket: bind: {}", strerror(&error)))
 }
 
-/// Removes the socket of an earlier process. If `unixsocket` is any other kind of file by mistake, it is
-/// kept, and the server does not start.
+/// Removes a stale Unix socket left by an earlier process. Any other kind of file is left alone, so a mistaken
+/// `unixsocket` path makes startup fail instead of deleting the file.
 fn remove_old_socket(path: &Path) {
     if path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket()) {
         let _ = std::fs::remove_file(path);
@@ -219,7 +218,7 @@ fn first_ipv4(addresses: impl Iterator<Item = SocketAddr>) -> Option<IpAddr> {
     addresses.map(|address| address.ip()).min_by_key(IpAddr::is_ipv6)
 }
 
-/// Returns the text of an error. As in Redis, errors of the kernel are attributed to `bind`.
+/// Formats an error for the log. OS errors are prefixed with `bind:`, as in Redis.
 fn failure(error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(_) => format!("bind: {}", strerror(error)),
@@ -257,7 +256,7 @@ fn set_keepalive(socket: &RawSocket, seconds: u64) {
     let idle = Duration::from_secs(seconds);
     let interval = Duration::from_secs((seconds / 3).max(1));
     let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
-    // An error is ignored, because connections also work without probes.
+    // Ignore errors: connections still work without keepalive.
     let _ = if seconds == 0 { socket.set_keepalive(false) } else { socket.set_tcp_keepalive(&keepalive) };
 }
 

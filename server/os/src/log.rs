@@ -1,13 +1,13 @@
-//! The server log. Lines use Redis' format, `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL message`, and its wording, because
-//! tools search for it. A message is always one line, even if it contains client input.
+//! The server log. Lines use Redis' format, `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL message`, and Redis' wording,
+//! because tools match on the text. A message is always one line, even if it contains client input.
 //!
-//! Messages are `tracing` events, which go to these formatters:
+//! Messages are `tracing` events, which are written as follows:
 //!
-//! | formatter | if |
+//! | output | when |
 //! |---|---|
-//! | lines in the `log-format`, to the log file or standard output | always |
-//! | one JSON object per line, in their place | the environment variable `BALAS_LOG_FORMAT` is `json`, and `log-format` is `legacy` |
-//! | syslog, in addition | `syslog-enabled` |
+//! | lines formatted according to `log-format`, to the log file or standard output | by default |
+//! | one JSON object per line instead | the environment variable `BALAS_LOG_FORMAT` is `json`, and `log-format` is `legacy` |
+//! | syslog, in addition | `syslog-enabled` is set |
 
 mod format;
 
@@ -33,7 +33,7 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-/// A log level. The numeric values match `redis.log`.
+/// A log level. The numeric values match those of the Lua function `redis.log`.
 #[repr(i32)]
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display, strum::EnumString, strum::FromRepr,
@@ -46,7 +46,7 @@ pub enum Level {
     Warning,
 }
 
-/// The role of the process: a letter in each line.
+/// The role of the process, shown as a letter in each log line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
     Master = b'M' as isize,
@@ -61,11 +61,11 @@ static HIDES_USER_DATA: AtomicBool = AtomicBool::new(false);
 static SINK: RwLock<Option<LogFile>> = RwLock::new(None);
 static SYSLOG: OnceLock<Syslog> = OnceLock::new();
 
-/// A log file. It is opened for each line, because tools like logrotate rename it without a notification,
-/// and expect new lines in a new file.
+/// A log file that is reopened for each line. Tools like logrotate rename the file without notifying the server, and
+/// expect later lines to go to a new file.
 pub struct LogFile {
     pub path: PathBuf,
-    /// The permissions of a new file.
+    /// The permissions to use when creating the file.
     mode: u32,
     /// The originally opened file, used when reopening fails.
     fallback: File,
@@ -184,7 +184,7 @@ pub fn is_enabled(level: Level) -> bool {
     START.call_once(|| {
         let is_json = std::env::var_os("BALAS_LOG_FORMAT").is_some_and(|format| format == "json");
         let subscriber = tracing_subscriber::registry().with(Formatter { is_json });
-        // This fails if the host program has already installed a subscriber.
+        // Ignore the error: if the program has already installed a subscriber, that subscriber stays in use.
         let _ = tracing::subscriber::set_global_default(subscriber);
     });
     level as u8 >= LEVEL.load(Ordering::Relaxed)
@@ -231,13 +231,13 @@ impl<S: Subscriber> Layer<S> for Formatter {
             _ => line.text(format, timestamps),
         });
         if let Some(syslog) = SYSLOG.get() {
-            // There is nowhere to report a logging error.
+            // Ignore write errors: there is nowhere to report them.
             let _ = syslog.make_writer_for(event.metadata()).write_all(one_line(&message).as_bytes());
         }
     }
 }
 
-/// Sends all messages to syslog, too. `facility` is one of the choices of `syslog-facility`.
+/// Starts sending log messages to syslog as well. `facility` is the value of `syslog-facility`.
 pub fn open_syslog(ident: &str, facility: &str) {
     use Facility::*;
     const LOCAL: [Facility; 8] = [Local0, Local1, Local2, Local3, Local4, Local5, Local6, Local7];
@@ -250,7 +250,7 @@ pub fn open_syslog(ident: &str, facility: &str) {
     }
 }
 
-/// Writes text without a prefix.
+/// Writes `text` to the log verbatim, without the usual line prefix.
 pub fn raw(text: &str) {
     let sink = SINK.read();
     let _ = match &*sink {

@@ -1,10 +1,12 @@
 //! The global allocator, which counts the memory in use. The total is reported as `used_memory` in INFO, and drives
 //! eviction.
 //!
-//! The IO threads, and the first few other threads to start, each have a counter on its own cache line.
+//! To avoid contention, each IO thread has its own counter on a separate cache line, as do the first few other threads
+//! to start. The remaining threads share one counter. A block's *counted size* is its requested size rounded up to the
+//! allocator's size class.
 //!
-//! Very large blocks and long growing strings do not come from mimalloc, but directly from the operating system, which can enlarge them
-//! without copying. Otherwise, an APPEND to a string of 500 MB would sometimes take half a second.
+//! Very large blocks and long, growing strings bypass mimalloc and are mapped directly from the operating system, which
+//! can enlarge them without copying. With copying, an APPEND to a 500 MB string would sometimes take half a second.
 #![allow(unsafe_code)]
 
 mod spares;
@@ -28,7 +30,7 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 const LINES: usize = 256;
 /// The index of the counter shared by threads that have none of their own.
 const SHARED: usize = LINES - 1;
-/// A pseudo-index, used while a thread runs a [search](as_search).
+/// A special value that replaces a thread's counter index while the thread runs a [search](as_search).
 const SEARCHING: usize = LINES;
 /// A search updates the shared counters only when its usage has changed by this much.
 const SEARCH_STEP_BYTES: i64 = 16 << 10;
@@ -46,7 +48,7 @@ thread_local! {
     static SEARCH_BYTES: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
 }
 
-/// mimalloc, with a count of the allocated bytes.
+/// A wrapper around mimalloc that counts the allocated bytes.
 pub struct CountingAllocator;
 
 #[global_allocator]
@@ -59,7 +61,7 @@ enum BlockSource {
     Aligned,
     /// From mimalloc, starting [`LARGE_OFFSET`] bytes into the allocation.
     Large,
-    /// From `mmap`, with the same offset.
+    /// From `mmap`, starting `LARGE_OFFSET` bytes into the mapping.
     Mapped,
 }
 
@@ -110,7 +112,7 @@ fn allocate(layout: Layout, is_zeroed: bool) -> *mut u8 {
 
 #[inline(always)]
 fn mi_allocate(layout: Layout, is_zeroed: bool) -> *mut c_void {
-    // Pad the size to a multiple of the alignment, because mimalloc's blocks of such sizes are already aligned.
+    // Pad the size to a multiple of the alignment, because mimalloc's blocks of such sizes are naturally aligned.
     let padded_bytes = || layout.pad_to_align().size();
     // SAFETY: these functions accept any size, and the alignment of a layout is a power of two.
     unsafe {
@@ -131,26 +133,26 @@ fn allocate_large(bytes: usize, is_zeroed: bool) -> *mut u8 {
     }
     let access = libc::PROT_READ | libc::PROT_WRITE;
     let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-    // SAFETY: a new anonymous mapping at an address of the system's choice affects no other memory, and the advice is for
-    // this mapping.
+    // SAFETY: a new anonymous mapping at an address chosen by the kernel affects no other memory, and `madvise` applies
+    // only to that mapping.
     unsafe {
         let mapping = libc::mmap(std::ptr::null_mut(), len, access, kind, -1, 0);
         if let Some(advice) = HUGE_PAGE_ADVICE
             && mapping != libc::MAP_FAILED
             && bytes >= types::MAPPED_BYTES
         {
-            // Huge pages are faster to map and unmap. Smaller blocks are often sparse bitmaps, which huge pages would
-            // make fully resident.
+            // Request huge pages, which are faster to map and unmap. Skip this for smaller blocks: they are often
+            // sparse bitmaps, which huge pages would make fully resident.
             libc::madvise(mapping, len, advice);
         }
         block_in(mapping)
     }
 }
 
-// SAFETY: every call is passed on to mimalloc with at least the size and alignment it was made with, which upholds the
-// contract, or to the operating system, whose blocks are aligned to pages. The layout tells which of them a block
-// came from. A plain block is requested with its counted size, so as a spare it fits all layouts of that size.
-// Counting touches atomics and a const-initialised thread-local only, and allocates nothing.
+// SAFETY: every request is forwarded either to mimalloc, with at least the requested size and alignment, or to the
+// operating system, whose mappings are page-aligned. A block's layout determines which of the two it came from. A
+// `Plain` block is allocated with its counted size, so when reused from the `spares` cache, it fits any layout with the
+// same counted size. Counting only touches atomics and const-initialized thread-locals, and never allocates.
 unsafe impl GlobalAlloc for CountingAllocator {
     #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -166,8 +168,8 @@ unsafe impl GlobalAlloc for CountingAllocator {
     #[inline(never)]
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         count(-counted(layout.size()));
-        // SAFETY: the caller passes a block of this allocator with its layout, and does not use it any more. A plain
-        // block has the counted size of its layout, as a spare must.
+        // SAFETY: the caller passes a block from this allocator with its layout, and does not use it afterward. A
+        // `Plain` block has the counted size of its layout, as `spares::keep` requires.
         unsafe {
             match BlockSource::of(layout.size(), layout.align()) {
                 BlockSource::Plain if spares::keep(ptr, layout.size()).is_some() => {}
@@ -182,9 +184,9 @@ unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn realloc(&self, ptr: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         let size = layout.size();
         let align = layout.align();
-        // SAFETY: the caller passes a block of this allocator with its layout, and a new size that makes a valid layout.
-        // If both sizes have the same source, the block is resized there if possible. Otherwise, its contents are copied to
-        // a new block, and it is freed.
+        // SAFETY: the caller passes a block from this allocator with its layout, and a new size that forms a valid
+        // layout. If the old and new sizes have the same `BlockSource`, that source resizes the block where supported.
+        // Otherwise, the contents are copied to a new block and the old block is freed.
         let resized: *mut u8 = unsafe {
             match (BlockSource::of(size, align), BlockSource::of(new_size, align), REMAP) {
                 (BlockSource::Plain, BlockSource::Plain, _) => {
@@ -223,7 +225,7 @@ fn count(bytes: i64) {
     // An exiting thread may have lost its thread-local storage, so it uses the shared counter.
     let line = LINE.try_with(line_of).unwrap_or(SHARED);
     match line {
-        // There is only one writer, so no atomic instruction is necessary.
+        // Only this thread writes to the counter, so no atomic read-modify-write is needed.
         ..SHARED => COUNTS[line].store(COUNTS[line].load(Ordering::Relaxed) + bytes, Ordering::Relaxed),
         SHARED => _ = COUNTS[SHARED].fetch_add(bytes, Ordering::Relaxed),
         _ => count_for_search(bytes),
@@ -240,7 +242,8 @@ fn count_for_search(bytes: i64) {
     // A search can free more than it allocated, for example by dropping an old index version. Do not let its charge go
     // negative.
     let change = rest.max(-shared);
-    // This order ensures that the memory counted toward `maxmemory` is never overstated, even briefly.
+    // `maxmemory` applies to the total minus `SEARCHES`. Increase `SEARCHES` before the total and decrease it
+    // afterward, so that the difference is never overstated, even briefly.
     SEARCHES.add(change.max(0));
     COUNTS[SHARED].fetch_add(rest, Ordering::Relaxed);
     SEARCHES.add(change.min(0));
@@ -281,7 +284,7 @@ fn line_of(line: &Cell<usize>) -> usize {
     line.get()
 }
 
-/// Returns an unused counter below `limit`, or else the shared one.
+/// Claims an unused counter with an index below `limit`, and returns its index. Returns `SHARED` if none is left.
 #[cold]
 fn take_line(limit: usize) -> usize {
     let next = |line| (line < limit).then_some(line + 1);
@@ -327,7 +330,7 @@ fn collect(purges: bool) {
     }
 }
 
-/// Whether the block that contains `value` should be moved, because its page has much free memory.
+/// Whether the block that contains `value` is in a sparsely used page, so that defragmentation should move it.
 pub fn is_in_sparse_page(value: &dyn BlockContent) -> bool {
     // SAFETY: the value is not zero-sized, so the reference points into a live block.
     size_of_val(value) > 0 && unsafe { mi::balas_is_in_sparse_page(std::ptr::from_ref(value).cast()) }
@@ -342,7 +345,7 @@ pub fn allocator_stats() -> String {
         into.extend_from_slice(text.to_bytes());
     }
     let mut text: Vec<u8> = Vec::with_capacity(16 * 1024);
-    // SAFETY: `append` is called before this returns, with the pointer to `text`, which lives longer.
+    // SAFETY: mimalloc calls `append` only during this call, while the pointer to `text` is valid.
     unsafe { mi::mi_stats_print_out(Some(append), (&raw mut text).cast()) };
     String::from_utf8_lossy(&text).into_owned()
 }

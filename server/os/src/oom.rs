@@ -1,5 +1,5 @@
-//! `oom-score-adj`: how likely the kernel is to kill this process when memory runs out. It depends on the
-//! node's role.
+//! Applies `oom-score-adj`, which controls how likely the kernel's OOM killer is to choose this process. The score
+//! depends on the node's role.
 
 use crate::log;
 use config::{OomScore, Settings};
@@ -34,7 +34,7 @@ pub fn adjust(settings: &Settings, is_replica: bool) -> io::Result<()> {
     OOM_SCORE.write(&format!("{score}\n")).inspect_err(|error| log_error("write", error))
 }
 
-/// Makes this process the first that the kernel kills. This needs no privilege.
+/// Makes this process the OOM killer's first choice. Raising the score requires no privileges.
 pub fn set_max_score() -> io::Result<()> {
     OOM_SCORE.write(&format!("{}\n", RANGE.end()))
 }

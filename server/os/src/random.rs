@@ -1,6 +1,6 @@
 //! Random numbers from the operating system, for seeds, IDs and passwords, which must not be predictable.
 
-/// Returns two seeds that depend only on `text`.
+/// Derives two seeds deterministically from `text`.
 pub fn seeds_of(text: &[u8]) -> [u64; 2] {
     let digest = <sha2::Sha256 as sha2::Digest>::digest(text);
     [0, 8].map(|at| u64::from_le_bytes(std::array::from_fn(|byte| digest[at + byte])))
@@ -8,7 +8,8 @@ pub fn seeds_of(text: &[u8]) -> [u64; 2] {
 
 /// Fills a buffer with random bytes.
 pub fn fill(bytes: &mut [u8]) {
-    // On Linux, this fails only if seccomp blocks the system call. The server cannot run securely without randomness.
+    // Panic on failure, because the server cannot run securely without randomness. On Linux, the call fails only if
+    // seccomp blocks it.
     getrandom::fill(bytes).expect("the operating system gives random numbers");
 }
 

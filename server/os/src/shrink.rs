@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasher, Hash};
 
-/// Room for this many elements is always kept.
+/// Collections are never shrunk below this capacity.
 const KEPT_LEN: usize = 64;
 
 pub trait Shrink {

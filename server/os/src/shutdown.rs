@@ -7,7 +7,7 @@ use std::io;
 /// Whether to save a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SaveMode {
-    /// If there are save points.
+    /// Save only if save points are configured.
     #[default]
     IfConfigured,
     Yes,
@@ -29,7 +29,7 @@ pub struct ShutdownOptions {
 }
 
 impl ShutdownOptions {
-    /// Parses the words of `shutdown-on-sigterm`.
+    /// Parses the value of `shutdown-on-sigterm`.
     pub fn from_words(words: &str) -> ShutdownOptions {
         let has = |word: &str| words.split_ascii_whitespace().any(|w| w == word);
         let saving = match (has("save"), has("nosave")) {
@@ -45,7 +45,7 @@ impl ShutdownOptions {
 #[derive(Default)]
 struct State {
     asked: Option<ShutdownOptions>,
-    /// Clients that wait for the result.
+    /// The IDs of the clients waiting for a reply to SHUTDOWN.
     clients: Vec<u64>,
     under_way: bool,
     aborted: bool,
@@ -53,7 +53,7 @@ struct State {
     by_signal: bool,
     /// A fatal error that stops the server.
     failed: Option<io::Error>,
-    /// The time until which the shutdown waits for replicas.
+    /// The deadline for replicas to catch up, on the steady clock.
     deadline_ms: Option<i64>,
 }
 
@@ -98,7 +98,7 @@ impl Shutdown {
         pending
     }
 
-    /// Ends the server because of an error.
+    /// Requests that the server exit because of a fatal error.
     pub fn fail(&self, error: io::Error) {
         self.state.lock().failed = Some(error);
         self.changed.notify_all();
@@ -134,7 +134,7 @@ impl Shutdown {
         self.state.lock().by_signal
     }
 
-    /// Sets the time until which the shutdown waits for replicas.
+    /// Sets or clears the deadline for replicas to catch up.
     pub fn set_deadline(&self, deadline_ms: Option<i64>) {
         self.state.lock().deadline_ms = deadline_ms;
     }
@@ -143,7 +143,7 @@ impl Shutdown {
         self.state.lock().aborted
     }
 
-    /// Ends a shutdown that was aborted or has failed. Returns the clients that wait for the result.
+    /// Ends a shutdown attempt that failed or was aborted. Returns the IDs of the clients waiting for a reply.
     #[must_use]
     pub fn give_up(&self) -> Vec<u64> {
         let mut state = self.state.lock();

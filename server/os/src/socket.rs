@@ -39,7 +39,7 @@ impl Socket {
         }
     }
 
-    /// Reads what has arrived.
+    /// Reads the available data into `buf`, and reports whether there may be more.
     #[inline]
     pub fn receive(&mut self, buf: &mut [u8]) -> io::Result<Received> {
         let bytes = match self {
@@ -62,7 +62,7 @@ impl Socket {
     /// Closes the connection, even if there are other handles for the socket.
     pub fn shutdown(&self) {
         self.end_tls();
-        // Fails if the other side has closed it already.
+        // Ignore errors: the peer may have closed the connection already.
         let _ = SockRef::from(self).shutdown(Shutdown::Both);
     }
 
@@ -87,8 +87,8 @@ impl Socket {
         }
     }
 
-    /// Holds back the last packet until [`Socket::end_output`], so that a client reads the last reply together
-    /// with the end of the stream. If a client sent another command between the two, its connection would be
+    /// Holds back the last packet until [`Socket::end_output`], so that the client receives the final reply and EOF
+    /// together. If they arrived separately, the client might send another command in between and get a connection
     /// reset.
     pub fn cork(&self) {
         if let Socket::Tcp(stream) | Socket::Tls(stream, _) = self {
@@ -101,11 +101,11 @@ impl Socket {
         if let Socket::Tls(stream, session) = self {
             session.lock().close(stream);
         }
-        // Fails if the client has already closed the connection.
+        // Ignore errors: the client may have closed the connection already.
         let _ = SockRef::from(&*self).shutdown(Shutdown::Write);
     }
 
-    /// Returns the address of the other side, for the log.
+    /// Returns the peer's address, for logging.
     pub fn peer(&self) -> String {
         match self {
             Socket::Tcp(stream) | Socket::Tls(stream, _) => {
@@ -115,7 +115,7 @@ impl Socket {
         }
     }
 
-    /// Returns another handle for the socket, for another thread.
+    /// Returns a second handle to the same socket, for use by another thread.
     pub fn duplicate(&self) -> io::Result<Socket> {
         let fd = self.as_fd().try_clone_to_owned()?;
         Ok(match self {

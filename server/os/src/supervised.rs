@@ -60,7 +60,7 @@ pub fn notify(state: &str) {
     }
 }
 
-/// Sends a datagram to the socket in NOTIFY_SOCKET. A name that starts with `@` is an abstract one.
+/// Sends a datagram to the socket named by `NOTIFY_SOCKET`. A leading `@` denotes Linux's abstract socket namespace.
 fn send(state: &str) -> io::Result<()> {
     let name = std::env::var("NOTIFY_SOCKET").map_err(|_| io::ErrorKind::NotFound)?;
     let address = match name.strip_prefix('@') {

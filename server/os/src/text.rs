@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 
-/// Whether a character ends a line for some programs, such as Python's `splitlines`, or controls a terminal.
+/// Whether `c` could act as a terminal control character or as a line break, for example in Python's `splitlines`.
 pub fn breaks_line(c: char) -> bool {
     c.is_control() && c != '\t' || matches!(c, '\u{2028}' | '\u{2029}')
 }
 
-/// Returns a text as one line: the characters of [`breaks_line`] are escaped, as in `\n` and `\u{1b}`.
+/// Makes `text` a single line by escaping the characters that match [`breaks_line`], for example as `\n` or `\u{1b}`.
 pub fn one_line(text: &str) -> Cow<'_, str> {
     if !text.contains(breaks_line) {
         return Cow::Borrowed(text);

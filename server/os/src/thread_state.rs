@@ -8,7 +8,7 @@ thread_local! {
         THIS_THREAD.path().and_then(fs::read_link).ok().and_then(|path| path.file_name()?.to_str()?.parse().ok());
 }
 
-/// Returns the kernel's ID of this thread, or 0 without `/proc`.
+/// Returns the calling thread's kernel thread ID, or 0 if `/proc` is unavailable.
 pub fn own_id() -> u32 {
     ID.with(|id| id.unwrap_or(0))
 }

@@ -9,8 +9,8 @@
 //! `ps` reads the memory that holds the command line, so the title is written there through /proc/self/mem, as a
 //! debugger would. The arguments have already been parsed by then.
 //!
-//! The environment follows the command line, and libraries may read it at any time. So a title that is longer
-//! than the command line is truncated.
+//! A title longer than the original command line is truncated. It must not overwrite the environment, which comes next
+//! in memory and which libraries may read at any time.
 
 use config::{Settings, bytes_of};
 use platform::kernel_file::{OWN_MEMORY, OWN_STAT};
@@ -39,7 +39,8 @@ impl CommandLine {
     }
 }
 
-/// Returns fields 48 and 49 of /proc/PID/stat. The second field, a name in parentheses, may contain spaces.
+/// Parses the command line's start and end addresses from `/proc/PID/stat` (fields 48 and 49). Parsing starts after
+/// field 2, the process name in parentheses, because the name may contain spaces.
 fn bounds(stat: &str) -> Option<(u64, u64)> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace().skip(48 - 3).map(|field| field.parse().ok());
@@ -51,14 +52,15 @@ fn bounds(stat: &str) -> Option<(u64, u64)> {
 pub fn set(settings: &Settings, mode: &str, config_file: Option<&Path>) {
     let Some(line) = COMMAND_LINE.get_or_init(CommandLine::find) else { return };
     let title = expand(&line.name, settings, mode, config_file);
-    // The last byte stays zero. Otherwise, the system would also show the environment.
+    // Keep the last byte zero, or the kernel would treat the title as continuing into the environment.
     let mut bytes = title.into_bytes();
     bytes.truncate(line.len.saturating_sub(1));
     bytes.resize(line.len, 0);
     let _ = overwrite(line.start, &bytes);
 }
 
-/// Overwrites arguments of the command line with asterisks, because every user of the machine can see them.
+/// Overwrites the arguments listed in `secrets` with asterisks, because the command line is visible to every user on
+/// the machine.
 pub fn hide_args(secrets: &[String]) -> io::Result<()> {
     if secrets.is_empty() {
         return Ok(());
@@ -80,7 +82,7 @@ fn overwrite(address: u64, bytes: &[u8]) -> io::Result<()> {
     OpenOptions::new().write(true).open(OWN_MEMORY.path()?)?.write_all_at(bytes, address)
 }
 
-/// Replaces the variables in the template. They were checked when the template was set.
+/// Expands the variables in `proc-title-template`. The template was validated when it was set.
 fn expand(name: &str, settings: &Settings, mode: &str, config_file: Option<&Path>) -> String {
     let address = settings.bind.first().map_or("*", String::as_str);
     let listens_at = match settings.own_port() {

@@ -1,4 +1,4 @@
-//! The certificates and keys in use. They are loaded again when the files change or CONFIG SET names others.
+//! The TLS certificates and keys in use. They are reloaded when the files change or CONFIG SET selects different files.
 
 use crate::{clock, log};
 use arc_swap::ArcSwapOption;
@@ -13,11 +13,11 @@ const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// A warning is logged daily once the certificate is this close to expiry.
 const WARN_BEFORE_SECONDS: i64 = 30 * DAY_SECONDS;
 
-/// TLS as configured. Existing connections keep the certificates that they began with.
+/// The current TLS configuration. After a reload, existing connections keep their original certificates.
 #[derive(Default)]
 pub struct Tls {
     context: ArcSwapOption<TlsContext>,
-    /// Locked while files are being loaded, so that the last settings win.
+    /// The state of the loaded files. The lock serializes reloads, so that older settings cannot overwrite newer ones.
     files: Mutex<Files>,
 }
 
@@ -25,7 +25,7 @@ pub struct Tls {
 struct Files {
     /// The files' metadata when they were loaded, for detecting changes.
     stamps: Vec<Option<FileStamp>>,
-    /// The day of the last warning.
+    /// When the last certificate expiry warning was logged, in days since the Unix epoch.
     warned_day: i64,
 }
 
@@ -49,7 +49,7 @@ impl Tls {
         Ok(())
     }
 
-    /// Loads the files again if they have changed, and warns about a certificate that expires soon. Called each second.
+    /// Reloads the files if they have changed, and warns if the certificate is about to expire. Called once per second.
     pub fn cron(&self, config: &Config, now_seconds: i64) {
         if self.context.load().is_none() {
             return;

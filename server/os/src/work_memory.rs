@@ -9,14 +9,14 @@ pub static SNAPSHOT: Account = Account::new();
 /// The parts of large values that the snapshot shared with the keyspace when they were last measured. Commands may have
 /// copied or deleted them since.
 pub static SHARED_WITH_SNAPSHOT: Account = Account::new();
-/// An estimate of the evicted or flushed data that the snapshot retains, in addition to [`SNAPSHOT`]. The next
-/// measurement replaces it.
+/// An estimate of the evicted or flushed data that the snapshot retains, but that [`SNAPSHOT`] does not include yet.
+/// The next measurement of the snapshot's memory replaces this estimate.
 pub static UNMEASURED: Account = Account::new();
 /// Queued cluster bus messages, both incoming and outgoing.
 pub static BUS: Account = Account::new();
 /// Messages queued for clients, and values and buffers that are about to be freed.
 pub static QUEUED: Account = Account::new();
-/// The Lua states of all threads, with their garbage.
+/// The Lua states of all threads, including uncollected garbage.
 pub static LUA: Account = Account::new();
 /// Memory [allocated](crate::memory::as_search) by running searches.
 pub static SEARCHES: Account = Account::new();
@@ -41,7 +41,7 @@ impl Account {
         MemoryCharge { account: self, bytes }
     }
 
-    /// Like [`Account::charge`], for allocations of these sizes, which the allocator rounds.
+    /// Like [`Account::charge`], but for several allocations. Each size is rounded up as the allocator would round it.
     pub fn charge_blocks(&'static self, sizes: impl IntoIterator<Item = usize>) -> MemoryCharge {
         self.charge(sizes.into_iter().map(keyspace::types::counted).sum())
     }

@@ -1,4 +1,4 @@
-//! A pool of idle connections for reuse. The peer may have closed a pooled connection.
+//! A pool of idle connections for reuse. Callers must handle connections that the peer closed while they were pooled.
 
 use os::clock;
 use parking_lot::Mutex;

@@ -6,7 +6,7 @@ use os::Socket;
 use protocol::{Decoder, Limits, Value};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 
-/// The limit for a reply of one line.
+/// The maximum length of a single-line reply.
 const LINE_MAX_BYTES: usize = 64 * 1024;
 const READ_BYTES: usize = 64 * 1024;
 
@@ -41,7 +41,8 @@ impl<'p> Peer<'p> {
         self.line()
     }
 
-    /// Logs in with `masteruser` and `masterauth`, if these are set. Returns the reply if the peer refuses them.
+    /// Authenticates with `masteruser` and `masterauth`, if a password is set. Returns the error reply if the peer
+    /// rejects the credentials.
     pub fn log_in(&mut self, settings: &Settings) -> io::Result<Option<String>> {
         if settings.masterauth.is_empty() {
             return Ok(None);
@@ -49,12 +50,14 @@ impl<'p> Peer<'p> {
         self.log_in_as(&settings.masteruser, &settings.masterauth)
     }
 
-    /// Logs in, as the default user if `user` is empty. Returns the reply if the peer refuses that.
+    /// Authenticates as `user`, or as the default user if `user` is empty. Returns the error reply if the peer rejects
+    /// the credentials.
     pub fn log_in_as(&mut self, user: &str, password: &str) -> io::Result<Option<String>> {
         let (user, password) = (bytes_of(user), bytes_of(password));
         let words = [&b"AUTH"[..], &user, &password].into_iter().filter(|word| !word.is_empty());
         let reply = self.ask(&Vec::from_iter(words))?;
-        // A server without AUTH echoes the arguments in its error. Strip them, because they include the password.
+        // A server that does not know the AUTH command echoes the arguments in its error. Strip them, because they
+        // include the password.
         Ok(reply.split(", with args").next().filter(|reply| !reply.starts_with('+')).map(str::to_owned))
     }
 

@@ -10,7 +10,7 @@ use std::net::ToSocketAddrs;
 use std::time::Duration;
 use transport::TlsSession;
 
-/// Where and how a server is reached.
+/// A server's address, and the options for connecting to it.
 pub struct Route<'a> {
     pub host: &'a str,
     pub port: u16,

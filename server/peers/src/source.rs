@@ -6,20 +6,20 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// The addresses of `bind-source-addr`.
+/// The IP addresses that `bind-source-addr` resolves to.
 ///
-/// As in Redis, binding is best-effort. The OS chooses the source if no address matches the target's family, the
-/// address is not local, or it has no route to the target.
+/// As in Redis, binding is best-effort. The OS chooses the source address if none of these matches the target's address
+/// family, or if the matching address is not local or has no route to the target.
 #[derive(Default)]
 pub struct Source(Vec<IpAddr>);
 
 impl Source {
-    /// Parses the directive, unless it is a name that must be looked up.
+    /// Parses a `bind-source-addr` value without using DNS. Returns `None` unless it is empty or an IP address.
     pub fn without_lookup(text: &str) -> Option<Source> {
         if text.is_empty() { Some(Source::default()) } else { text.parse().ok().map(|ip| Source(vec![ip])) }
     }
 
-    /// Parses the directive, and resolves it if it is a host name. May block on DNS.
+    /// Parses a `bind-source-addr` value, and resolves it if it is a host name. May block on DNS.
     pub fn resolve(text: &str) -> io::Result<Source> {
         if let Some(source) = Source::without_lookup(text) {
             return Ok(source);
@@ -41,7 +41,7 @@ impl Source {
         targets
     }
 
-    /// Connects, and waits for at most `timeout`.
+    /// Connects to `target`, blocking for at most `timeout`.
     pub(crate) fn connect(&self, target: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
         self.open(target, |socket| socket.connect_timeout(&target.into(), timeout))
     }

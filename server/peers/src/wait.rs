@@ -11,8 +11,8 @@ pub const TICK: Duration = Duration::from_millis(100);
 
 /// Decides how long a thread waits for a peer.
 pub trait TimeoutPolicy {
-    /// Returns how much longer to wait for a peer that has made no progress for `silence`. Zero is a timeout. An error
-    /// cancels the call, even if it makes progress.
+    /// Returns how much longer to wait for a peer that has made no progress for `silence`. Zero means that the wait has
+    /// timed out. Returning an error cancels the IO operation, even if the peer is making progress.
     fn left(&self, silence: Duration) -> io::Result<Duration>;
 
     /// Called after each read with the number of bytes received.
@@ -26,13 +26,13 @@ impl TimeoutPolicy for Duration {
     }
 }
 
-/// Waits until a socket is ready, for at most `timeout`. The next read or write reports errors.
+/// Waits up to `timeout` for a socket to become ready. Errors are left for the next read or write to report.
 pub fn wait_for(socket: &Socket, event: PollFlags, timeout: Duration) {
     let timeout_ms = u16::try_from(timeout.as_micros().div_ceil(1000)).unwrap_or(u16::MAX);
     let _ = poll(&mut [PollFd::new(socket.as_fd(), event)], timeout_ms);
 }
 
-/// Whether a read or write can be repeated after this error.
+/// Whether a read or write can be retried after this error.
 pub fn is_temporary(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
 }
@@ -43,7 +43,7 @@ pub struct BlockingSocket<'p> {
 }
 
 impl BlockingSocket<'_> {
-    /// Repeats `step` after each `event`, until it has a result.
+    /// Calls `step` until it returns a value, waiting for `event` on the socket between attempts.
     pub(crate) fn repeat<T>(
         &mut self,
         event: PollFlags,
@@ -51,7 +51,8 @@ impl BlockingSocket<'_> {
     ) -> io::Result<T> {
         let started = clock::monotonic();
         loop {
-            // Check the time before trying the operation, so that a stall of this process does not cause a timeout.
+            // Compute the remaining time before trying the operation, so that one attempt always follows the deadline.
+            // This keeps a stall of this process from causing a false timeout.
             let left = self.timeout.left(started.elapsed())?;
             match step(&mut self.socket) {
                 Ok(Some(result)) => return Ok(result),

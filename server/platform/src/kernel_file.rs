@@ -38,7 +38,7 @@ impl KernelFile {
         fs::write(self.path()?, text)
     }
 
-    /// Reads a line such as `MemTotal: 1024 kB`.
+    /// Finds the line that starts with `label`, such as `MemTotal: 1024 kB`, and returns its value in bytes.
     pub fn bytes(self, label: &str) -> Option<u64> {
         let text = self.read().ok()?;
         let rest = text.lines().find_map(|line| line.strip_prefix(label))?;

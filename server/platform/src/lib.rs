@@ -1,7 +1,8 @@
 //! Everything that depends on the operating system: [`server`] for a node, and [`tools`] for the tools and tests.
 //!
-//! Both modules exist twice, with the same interface. `linux/` uses `/proc` and Linux system calls. `portable/` is for macOS,
-//! and the feature `portable` selects it on Linux, so that it can be tested there. See `docs/internals/build.md`.
+//! Each module has two implementations with the same interface. `linux/` uses `/proc` and Linux system calls.
+//! `portable/` is for macOS, but can be tested on Linux by enabling the `portable` feature. See
+//! `docs/internals/build.md`.
 #![forbid(unsafe_code)]
 
 pub mod kernel_file;
@@ -28,10 +29,10 @@ pub struct ResidentMemory {
     pub anonymous_bytes: u64,
 }
 
-/// `mremap`, which resizes a mapping without copying. It is exposed as a pointer, because this crate forbids unsafe
-/// code.
+/// `mremap`, which resizes a mapping without copying. It is exposed as a function pointer, because this crate forbids
+/// unsafe code and so cannot call it.
 pub struct Remap {
     pub call: unsafe extern "C" fn(*mut c_void, usize, usize, c_int, ...) -> *mut c_void,
-    /// The last argument, which allows the mapping to move.
+    /// The flags to pass to `mremap`, which allow the mapping to move.
     pub flags: c_int,
 }

@@ -42,20 +42,20 @@ pub fn serve(start: Start) -> io::Result<i32> {
     run(prepare(start)?)
 }
 
-/// Returns a function that puts `what` before the text of an error.
+/// Returns a function that prefixes an error's message with `what`.
 fn failed(what: &str) -> impl FnOnce(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{what}: {}", strerror(&error)))
 }
 
-/// How long connections wait while a large dataset is being loaded. After that, they are accepted, and commands
-/// fail with LOADING. With a [small](load::is_small) one, they wait until it is loaded.
+/// How long new connections wait while a large dataset is loading. After that, they are accepted, and their commands
+/// fail with LOADING. If the dataset is [small](load::is_small), they wait until loading ends instead.
 const ACCEPT_DELAY_WHILE_LOADING: Duration = Duration::from_millis(100);
 
 /// Starts the threads, and waits for the shutdown. Returns the exit code of the process.
 pub fn run(prepared: PreparedStartup) -> io::Result<i32> {
     let config = &prepared.config;
     let settings = config.settings_shared();
-    // A script may send a signal as soon as the PID file exists.
+    // Catch signals first: an init script may send one as soon as the PID file exists.
     let signals = signals::catch()?;
     pidfile::write(&settings);
     banner::show(&settings, config.mode_name());
@@ -136,7 +136,7 @@ fn start_sentinel(sentinel: Arc<Sentinel>) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives the Unix socket the group of `unixsocketgroup` and the permissions of `unixsocketperm`, if they are set.
+/// Applies `unixsocketgroup` and `unixsocketperm` to the Unix socket, if they are set.
 fn restrict_unix_socket(config: &Config) -> io::Result<()> {
     let settings = config.settings();
     let (path, mode) = (&settings.unixsocket, settings.unixsocketperm);
@@ -177,7 +177,7 @@ fn start_helpers(server: &Arc<Server>) -> io::Result<()> {
         let (cluster, server) = (cluster.clone(), server.clone());
         spawn("bus", move || {
             if let Err(error) = cluster::run_bus(cluster, listeners, move || server.stalls.hold_bus()) {
-                // A cluster node without a bus is useless.
+                // Exit, because a node cannot take part in the cluster without the bus.
                 log::warning(&format!("{error}"));
                 std::process::exit(1);
             }
@@ -203,7 +203,7 @@ fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().name(name.to_owned()).spawn(body).map(|_| ())
 }
 
-/// Logs that connections are accepted, once for each kind of socket.
+/// Logs that the server is ready, once for each kind of socket, and notifies the process supervisor.
 fn ready(settings: &config::Settings) {
     let kinds = [
         ("tcp", settings.port != 0),

@@ -1,7 +1,8 @@
 //! The write pause during which `balas backup` starts the snapshots of all shards, so that they capture the same point
 //! in time.
 //!
-//! **Invariant:** the pause ends with its connection, and at the latest after [`BACKUP_PAUSE_MAX_MS`].
+//! **Invariant:** the pause ends when the client that requested it disconnects, and never lasts longer than
+//! [`BACKUP_PAUSE_MAX_MS`].
 
 use crate::Replication;
 use os::clock;
@@ -12,7 +13,7 @@ pub const BACKUP_PAUSE_MAX_MS: i64 = 10_000;
 
 pub(crate) struct BackupPause {
     client: u64,
-    /// When the pause times out, by [`clock::steady_ms`].
+    /// When the pause times out, as a [`clock::steady_ms`] timestamp.
     until_ms: i64,
 }
 

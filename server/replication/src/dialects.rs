@@ -10,14 +10,14 @@
 //! | a module's data type | as in row 1 for Balas, which reports its modules, and as in row 2 for other servers |
 //! | field or member expiry | this node logs it [in a script](persistence::aof::wrapped), which the replica ignores |
 //!
-//! The third case exists because a replica forwards its master's stream unchanged, to preserve the offsets.
+//! Row 3 is needed because this node, as a replica, must forward its master's stream unchanged to preserve the offsets.
 //!
 //! A dialect is *present* while one of its replicas is connected or can still resume from the backlog. Commands are
 //! checked for compatibility, or wrapped in scripts, only for present dialects.
 //!
-//! Redis 7.0 to 7.4 do not report their version. Such a replica counts as Redis 7.2, unless its last snapshot had
-//! expiring fields. Redis 8.0 to 8.12 are also indistinguishable, and count as Redis 8.8. They get a newer snapshot
-//! only if this node's data directory uses that dialect.
+//! Redis 7.0 to 7.4 do not report their version. Such a replica is treated as Redis 7.2, unless the last snapshot that
+//! it loaded had expiring hash fields. Redis 8.0 to 8.12 are also indistinguishable, and are treated as Redis 8.8. They
+//! get a snapshot in a newer dialect only if this node's data directory already uses that dialect.
 
 use crate::json_marks::JsonReaders;
 use crate::log_entries::{LogEntry, all_entries, all_logged};
@@ -44,7 +44,7 @@ const MEMORY_MS: i64 = 5 * LONGEST_PAUSE_MS;
 /// The maximum number of replica addresses remembered as running Redis 7.4.
 const PROVEN_MAX: usize = 1024;
 
-/// Why a replica does not get a full sync now.
+/// Why a replica's full sync is refused or delayed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum IncompatibleReplica {
     #[error("the {}, which {} cannot read", describe(.unfit), .dialect.server())]
@@ -91,7 +91,7 @@ struct DialectLogState {
     present_from: u64,
     /// The log's end offset when a replica of this dialect last disconnected.
     left_at: Option<u64>,
-    /// The greatest offset from which these replicas are known to be unable to resume.
+    /// The highest offset from which replicas of this dialect are known to be unable to resume.
     barrier: Option<u64>,
 }
 
@@ -175,7 +175,8 @@ impl ReplicaDialects {
         self.json.forget_history();
     }
 
-    /// Records a full sync that has failed or may fail. Returns whether it is the replica's first.
+    /// Records a full sync that has failed or may fail. Returns whether it is the first such sync recorded for the
+    /// replica.
     fn count(&self, replica: &str, why: IncompatibleReplica) -> bool {
         let mut attempts = self.attempts.lock();
         let now_ms = clock::steady_ms();
@@ -204,8 +205,8 @@ impl ReplicaDialects {
 /// Whether a replica can apply an entry of the log.
 fn applies(dialect: Dialect, entry: LogEntry<'_>) -> bool {
     let is = |name: &[u8]| entry.argv.name().eq_ignore_ascii_case(name);
-    // Allow these commands, because a replica counted as Redis 7.2 may really be 7.4. If it is not, it loses only the
-    // expiry.
+    // Allow these commands, because a replica treated as Redis 7.2 may actually be 7.4. A real 7.2 replica misses only
+    // the change to the field's expiry.
     let is_harmless =
         dialect == Dialect::Redis72 && !entry.in_transaction && (is(b"HPEXPIREAT") || is(b"HPERSIST"));
     let rules =
@@ -272,8 +273,8 @@ impl Replication {
             .find_map(|module| Some(ModuleKey { key: keyspace.first_of_module(module)?, module }))
     }
 
-    /// Whether a replica can apply the log starting at `offset`. Scans the part that was written before its dialect was
-    /// present.
+    /// Whether a replica can apply the replication log starting at `offset`. Scans the entries written before the
+    /// replica's dialect became present, because they have not been checked yet.
     ///
     /// Requires: exclusive access.
     pub(crate) fn can_continue(&self, dialect: Option<Dialect>, offset: u64) -> bool {
@@ -291,10 +292,10 @@ impl Replication {
         passes
     }
 
-    /// Forgets the dialects whose replicas have disconnected, and cannot continue from the backlog any more.
+    /// Forgets each dialect whose replicas have all disconnected and can no longer resume from the backlog.
     pub(crate) fn forget_absent_dialects(&self) {
-        // A replica keeps all dialects: its former replicas may follow its master, and return when this node is
-        // promoted.
+        // Keep all dialects while this node is a replica: its former replicas may now follow its master, and come back
+        // when this node is promoted.
         if self.is_replica() {
             return;
         }
@@ -310,7 +311,8 @@ impl Replication {
         }
     }
 
-    /// Treats replicas of unknown version as Redis 7.4, if older servers could not load the snapshot that is starting.
+    /// Called when a snapshot for `clients` starts. If Redis 7.2 could not load it, treats the replicas of unknown
+    /// version as Redis 7.4.
     pub(crate) fn note_snapshot_for(&self, _: ExclusiveProof<'_>, clients: impl Iterator<Item = u64>) {
         if Dialect::Redis72.first_unfit_key(self.data.keyspace()).is_none() {
             return;
@@ -329,8 +331,9 @@ impl Replication {
         self.dialects.all_present().any(|dialect| !feature.is_in(dialect)) && can_wrap()
     }
 
-    /// Disconnects the replicas that cannot apply a command of this node's master. They would skip it, and still
-    /// acknowledge its offset. If the command ends a transaction, `held` is the rest of it.
+    /// Disconnects the replicas that cannot apply a command from this node's master, because they would skip the
+    /// command but still acknowledge its offset. If the command ends a transaction, `held` contains the transaction's
+    /// earlier commands.
     ///
     /// Requires: neither `held` nor the command is in the log yet.
     #[inline]

@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 
 const TAIL_BYTES: u64 = 4096;
 
-/// What identifies an RDB file, besides its size.
+/// The property that, together with the size, identifies an RDB file.
 #[derive(Clone, Copy)]
 pub(crate) enum DumpId {
     /// A checksum of the file's last bytes, which include its own CRC. A copy counts as the same file.
@@ -17,7 +17,7 @@ pub(crate) enum DumpId {
 }
 
 impl DumpId {
-    /// Returns the ID of the current RDB file, as the record stores it.
+    /// Returns the ID of the current RDB file, in the restart record's format.
     pub(crate) fn read(self, settings: &Settings) -> Option<String> {
         let file = File::open(settings.dir.join(&settings.dbfilename)).ok()?;
         let metadata = file.metadata().ok()?;

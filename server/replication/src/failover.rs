@@ -9,7 +9,7 @@
 //!      └────────────────────┴───────────────────────────────────┘ still a master, or master again
 //! ```
 //!
-//! **Invariant:** writes wait during the whole failover. Afterwards, they run here or are redirected.
+//! **Invariant:** writes are paused throughout the failover. Afterward, they run on this node or are redirected.
 
 use crate::{Master, Replica, Replication};
 use os::{clock, log};
@@ -28,10 +28,10 @@ pub struct Failover {
 /// The options of FAILOVER.
 #[derive(Clone, Default, Debug)]
 pub struct FailoverPlan {
-    /// The replica that takes over. `None`: the first replica that has all writes.
+    /// The replica to promote. If `None`, the first replica to catch up is promoted.
     pub target: Option<(String, u16)>,
     pub deadline_ms: Option<i64>,
-    /// At the deadline, the target takes over even if it does not have all writes.
+    /// Whether the target takes over at the deadline even if it has not caught up.
     pub force: bool,
 }
 
@@ -73,7 +73,7 @@ impl Failover {
         self.state.lock().phase != Phase::None
     }
 
-    /// Wakes a waiting failover, because a replica has acknowledged an offset.
+    /// Wakes a waiting failover. Called when a replica acknowledges an offset.
     pub(crate) fn note_ack(&self) {
         if self.waits_for_sync() {
             self.bell.notify();
@@ -101,7 +101,7 @@ impl Replication {
         self.failover.bell.notify();
     }
 
-    /// Ends a failover, because the target has taken over. This node is its replica now.
+    /// Completes a failover, once the target has taken over and this node is its replica.
     pub(crate) fn end_failover(&self) {
         if std::mem::take(&mut *self.failover.state.lock()).phase != Phase::None {
             self.data.holds().release(HoldOwner::Failover);
@@ -124,7 +124,7 @@ impl Replication {
         true
     }
 
-    /// Whether a failover waits for a replica that is still connected.
+    /// Whether a failover is waiting for a replica to catch up, and an eligible replica is still connected.
     pub(crate) fn failover_awaits_replica(&self) -> bool {
         let state = self.failover.state.lock();
         state.phase == Phase::WaitsForSync && self.replicas().iter().any(|replica| state.plan.allows(replica))
@@ -150,7 +150,7 @@ impl Replication {
             return;
         }
         let mut exclusive = self.gate.enter_exclusive();
-        // Checked again, because the state may have changed before this thread got exclusive access.
+        // Check again: the state may have changed while this thread waited for exclusive access.
         let (host, port) = match self.next_failover_step() {
             None => return,
             Some(Step::TimedOut) => {

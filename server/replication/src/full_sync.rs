@@ -13,12 +13,12 @@
 //!  file       waiting ──▶ snapshot is written to a file ──▶ file is sent ─────────────────────────▶ online
 //! ```
 //!
-//! An online replica receives the write log, starting at the snapshot's offset. A tool that wants only the snapshot
-//! (`REPLCONF rdb-only 1`) gets a new one immediately, and no log is kept for it.
+//! An online replica receives the write log, starting at the snapshot's offset. For a tool that wants only the snapshot
+//! (`REPLCONF rdb-only 1`), a new snapshot starts immediately, and no log is retained.
 //!
 //! **Invariant:** while a snapshot is being sent, only the `snapshot` thread writes to the sockets of its replicas.
-//! Before that, the [`Feed`] of each replica sends empty lines, to show that the master is alive. After that, it sends
-//! the write log.
+//! Before the transfer, each replica's [`Feed`] (its outgoing stream) sends newlines as keepalives. After the transfer,
+//! the feed sends the write log.
 
 use crate::Replication;
 use crate::payload::MARK_LEN;
@@ -44,8 +44,8 @@ const PIECE_BYTES: usize = 64 * 1024;
 /// The kind of snapshot that a replica needs. Replicas share a snapshot if its transfer mode and encoding match.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SnapshotKind {
-    /// The snapshot is sent while it is created, and ends with an EOF mark. Otherwise, it is first written to a
-    /// file, and its length is sent before it.
+    /// If true, the snapshot is streamed as it is created, and ends with an EOF mark. If false, it is written to a file
+    /// first, and sent with a length prefix.
     pub diskless: bool,
     /// The snapshot contains functions, but no keys (`REPLCONF rdb-filter-only functions`).
     pub functions_only: bool,
@@ -57,8 +57,8 @@ impl SnapshotKind {
         (self.diskless, self.functions_only) == (other.diskless, other.functions_only)
     }
 
-    /// Returns the newest dialect (server version's data format) that the replica may support, or `None` if it supports
-    /// all.
+    /// Returns the newest dialect (the data format of a server version) that the replica may support, or `None` if it
+    /// supports every dialect.
     fn newest_dialect(self) -> Option<Dialect> {
         match self.recipient {
             Recipient::OwnFiles | Recipient::Balas => None,
@@ -68,20 +68,20 @@ impl SnapshotKind {
     }
 }
 
-/// A replica that waits for a snapshot.
+/// A replica that is waiting for a snapshot.
 pub(crate) struct WaitingReplica {
     /// The client ID of its connection.
     pub client: u64,
     /// A duplicate of its socket, for the `snapshot` thread.
     pub socket: Socket,
     pub kind: SnapshotKind,
-    /// The replica has sent PSYNC, so it expects `+FULLRESYNC` before the snapshot. After SYNC, it does not.
+    /// Whether the replica expects `+FULLRESYNC` before the snapshot: true for PSYNC, false for SYNC.
     pub expects_fullresync: bool,
-    /// The client is a tool that does not want the writes after the snapshot.
+    /// Whether the client is a tool that wants only the snapshot, without the replication stream.
     pub snapshot_only: bool,
     /// The replica's address, for log messages.
     pub label: String,
-    /// When it began to wait, by [`clock::steady_ms`].
+    /// When the replica started waiting, as a [`clock::steady_ms`] timestamp.
     pub since_ms: i64,
 }
 
@@ -92,13 +92,13 @@ impl WaitingReplica {
     }
 }
 
-/// The full syncs of this node as a master.
+/// The pending and running full syncs that this node serves to its replicas.
 #[derive(Default)]
 pub struct FullSyncs {
     /// Replicas for which no snapshot has begun.
     waiting: Mutex<Vec<WaitingReplica>>,
     running: Mutex<Option<RunningSnapshot>>,
-    /// The `snapshot` thread has a job for the waiting replicas in its queue.
+    /// Whether a job for the waiting replicas is already queued on the `snapshot` thread.
     submitted: AtomicBool,
     stats: OnceLock<Arc<ThreadStats>>,
 }
@@ -110,13 +110,13 @@ struct RunningSnapshot {
     encoding: Option<Encoding>,
     /// The client IDs of all its replicas.
     clients: Vec<u64>,
-    /// The replication offset of the snapshot. `None` before the snapshot begins, and when its file is complete.
+    /// The snapshot's replication offset. `None` before the snapshot begins, and again once its file is complete.
     offset: Option<u64>,
     /// Replicas that have joined while the file was being written.
     joined: Vec<WaitingReplica>,
     /// The snapshot contains keys that were deleted by FLUSHALL, so it must not be sent.
     cancelled: bool,
-    /// No receiver wants the writes after the snapshot.
+    /// Whether all receivers want only the snapshot, without the replication stream.
     snapshot_only: bool,
 }
 
@@ -136,12 +136,12 @@ impl FullSyncs {
         self.waiting.lock().retain(|replica| replica.client != client);
     }
 
-    /// Cancels the snapshot that is being created, because FLUSHALL deletes all keys. Its replicas are
-    /// disconnected, and request another full sync.
+    /// Cancels the snapshot in progress when FLUSHALL makes it obsolete. Its replicas are disconnected, and request
+    /// another full sync.
     pub(crate) fn cancel(&self) {
         if let Some(running) = &mut *self.running.lock() {
-            // There is no offset in two cases. Either the snapshot has not begun, and will not contain the deleted
-            // keys, or its file is complete, and the replicas receive the file followed by FLUSHALL.
+            // A snapshot without an offset need not be canceled. Either it has not begun, so it will not contain the
+            // deleted keys, or its file is complete, so the replicas receive the file followed by FLUSHALL.
             running.cancelled |= running.offset.is_some();
         }
     }
@@ -153,8 +153,9 @@ impl Replication {
         self.full_syncs.stats.get_or_init(|| self.stats.thread())
     }
 
-    /// Adds a replica that requests a full sync. If a suitable snapshot is being written to a file, the replica
-    /// joins it, and its replication offset is returned. Otherwise, the replica waits for the next snapshot.
+    /// Registers a replica's request for a full sync. If a suitable snapshot is being written to a file, adds the
+    /// replica to it and returns the snapshot's replication offset. Otherwise, queues the replica for the next
+    /// snapshot.
     pub(crate) fn request_full_sync(self: &Arc<Self>, replica: WaitingReplica) -> Option<u64> {
         let encoding = self.encoding_for(replica.kind);
         if let Some(running) = &mut *self.full_syncs.running.lock()
@@ -248,7 +249,7 @@ impl Replication {
         self.disk.snapshots().encoding_for(&snapshot_format(kind))
     }
 
-    /// Fails if a snapshot in `encoding` that begins at `offset` would be of no use to a replica.
+    /// Checks that a replica that needs `kind` can use a snapshot taken at `offset` in `encoding`.
     fn check_snapshot_for(
         &self,
         kind: SnapshotKind,
@@ -281,10 +282,10 @@ impl Replication {
         let running = self.full_syncs.running.lock().take();
         if let Err(error) = result {
             log::event!(Warning, "snapshot_not_sent", "SYNC failed: {error}", %error);
-            // Closes the connections of all replicas. They connect again, and request another full sync.
+            // Disconnect this snapshot's replicas, so that they reconnect and request another full sync.
             running.into_iter().flat_map(|running| running.clients).for_each(|client| self.kill(client));
         }
-        // Other replicas may have waited long enough meanwhile.
+        // Serve any replicas whose delay elapsed during this sync.
         self.start_full_sync_if_due();
     }
 
@@ -299,7 +300,7 @@ impl Replication {
     ) -> io::Result<u64> {
         // Add the replicas that requested a sync while this thread was waiting for exclusive access.
         self.fill_group(group);
-        // The dataset may have changed since the replicas were accepted and grouped.
+        // Check compatibility again: the dataset may have changed since the replicas were accepted and grouped.
         let encoding = group.first().map(|replica| self.encoding_for(replica.kind));
         for replica in group.iter() {
             self.check_snapshot_for(replica.kind, encoding, self.data.log().end())?;
@@ -315,7 +316,7 @@ impl Replication {
             ));
         }
         self.data.log().activate(exclusive.proof());
-        // The next write begins with SELECT, because the replicas do not know which database is selected.
+        // Force a SELECT before the next write, because the new replicas do not know which database is selected.
         self.data.log().forget_db();
         let offset = self.data.log().end();
         let mut result = Ok(offset);
@@ -345,8 +346,8 @@ impl Replication {
         format!("+FULLRESYNC {} {offset}\r\n", self.data.history().ids().replid)
     }
 
-    /// Sends the reply to PSYNC. Errors do not matter here: the socket accepts such a short line unless the replica
-    /// has stopped reading, and then sending the snapshot fails, too.
+    /// Sends the reply to PSYNC. Write errors are ignored: such a short write fails only if the replica has stopped
+    /// reading, in which case sending the snapshot fails too.
     fn announce(&self, group: &mut [WaitingReplica], offset: u64) {
         let announcement = self.announcement(offset);
         for replica in group.iter_mut().filter(|replica| replica.expects_fullresync) {
@@ -376,7 +377,7 @@ impl Replication {
             Ok(out.into_inner()?)
         });
         let fanout = sent.inspect_err(|error| {
-            // `is_wanted` alone is not sufficient: connections that have failed may not be closed yet.
+            // Check the error too: failed connections may not be closed yet, so the sync can still appear to be wanted.
             let all_lost = error.kind() == io::ErrorKind::NotConnected;
             if all_lost || !self.is_full_sync_wanted() {
                 log::warning("Diskless rdb transfer, last replica dropped, killing fork child.");
@@ -391,14 +392,14 @@ impl Replication {
         Ok(())
     }
 
-    /// Whether the file of a full sync is kept as the RDB file of this node.
+    /// Whether the file written for a disk-based full sync is kept as this node's RDB file.
     fn keeps_file(&self) -> bool {
         let settings = self.settings();
         !settings.save.is_empty() && !settings.rdb_del_sync_files
     }
 
-    /// Performs a full sync with a file: writes the snapshot to a file, and then sends it to the replicas of `group`
-    /// and to those that have joined.
+    /// Performs a disk-based full sync: writes the snapshot to a file, then sends it to the replicas in `group` and to
+    /// any that joined in the meantime.
     fn send_from_file(self: &Arc<Self>, kind: SnapshotKind, group: Vec<WaitingReplica>) -> io::Result<()> {
         let settings = self.settings();
         let group = RefCell::new(group);
@@ -427,7 +428,7 @@ impl Replication {
                 written.replace_if(Path::new(&settings.dbfilename), || self.disk.snapshots().claim_files());
             self.disk.snapshots().note_background_save(&kept, changes);
         } else {
-            // This removes the file. It can still be read, because it is open.
+            // Unlink the temporary file. It stays readable through the open handle.
             drop(written);
         }
         let mut group = group.into_inner();
@@ -500,7 +501,8 @@ impl Fanout<'_> {
             let replica = &replica.label;
             log::event!(Notice, "snapshot_sent", "Synchronization with replica {replica} succeeded", replica);
         }
-        // Makes the IO threads send the writes since the snapshot. After an EOF mark, replicas may have acknowledged already.
+        // Wake the I/O threads to send the writes made since the snapshot. This is needed for a diskless sync too,
+        // because the ACK that starts the stream may already have arrived.
         self.replication.mailboxes.post_all(|| Mail::LogMoved);
     }
 }
@@ -533,8 +535,8 @@ impl Receiver {
 }
 
 impl Write for Fanout<'_> {
-    /// Returns when all replicas have accepted the whole piece. Disconnects those that fail, and continues without
-    /// them. Fails if none is left, or if the snapshot is not needed any more.
+    /// Blocks until every replica's socket has accepted all of `piece`. Disconnects replicas that fail, and continues
+    /// without them. Fails if no replica is left, or if the snapshot is no longer needed.
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
         const PAUSE: Duration = Duration::from_millis(1);
         for receiver in &mut self.receivers {
@@ -550,8 +552,8 @@ impl Write for Fanout<'_> {
                 is_connected
             });
             let all_lost = self.receivers.is_empty();
-            // This comes before the check of `is_wanted`: once all replicas have the last piece, a FLUSHALL must not
-            // make the full sync fail.
+            // Check for completion before cancellation: once all replicas have the last piece, a FLUSHALL must not make
+            // the full sync fail.
             if !all_lost && self.receivers.iter().all(|receiver| receiver.sent == piece.len()) {
                 return Ok(piece.len());
             }

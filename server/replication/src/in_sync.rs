@@ -27,7 +27,7 @@ const GETACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 pub struct CommitRule {
     /// The [names](super::Replica::name) of the replicas that must have the writes.
     pub awaited: Vec<String>,
-    /// While this is false, no write is committed.
+    /// Whether the rule has taken effect. While this is false, no write is committed.
     pub is_in_force: bool,
 }
 
@@ -37,24 +37,27 @@ pub(crate) struct InSyncState {
     /// The in-sync replicas of a synchronous master outside a cluster.
     roster: Mutex<Option<ReplicaRoster<String>>>,
     awaits_replicas: AtomicBool,
-    /// The offset after the last GETACK.
+    /// The log offset just past the last GETACK.
     asked_offset: AtomicU64,
-    /// On a replica: an offset to acknowledge again, because it was not on disk when the master asked. 0 if none.
+    /// On a replica: an offset that was not yet on disk when GETACK arrived, and must be acknowledged again after the
+    /// fsync. 0 if there is none.
     owed_offset: AtomicU64,
     /// On a replica: the monotonic time until which it counts as busy applying a write from its master.
     pub(crate) applies_until_ms: AtomicI64,
     /// The thread that applies the master's writes.
     pub(crate) applying_thread: AtomicU32,
-    /// On a replica: acknowledgements may contain SAFE, because the master is Balas.
+    /// On a replica: whether acknowledgments may include the SAFE field, which only a Balas master understands.
     pub(crate) tells_safe_offset: AtomicBool,
-    /// Copies of `Machine::is_intact` and `Machine::must_keep_data`, which can be read without the lock of the bus.
+    /// Whether this node's dataset still has every write that the node has acknowledged. This field and
+    /// `must_keep_data` mirror the `Machine` methods of the same names, so that they can be read without the cluster
+    /// bus lock.
     pub(crate) is_intact: AtomicBool,
     pub(crate) must_keep_data: AtomicBool,
     bell: WakeSignal,
 }
 
 impl Replication {
-    /// Makes the replicas acknowledge their offsets now, and not only once a second.
+    /// Asks the replicas to acknowledge their offsets immediately, ahead of their once-per-second ACK.
     ///
     /// Requires: this node is a master, and its role cannot change.
     pub fn request_acks(&self) {
@@ -62,10 +65,10 @@ impl Replication {
         self.in_sync.asked_offset.fetch_max(self.data.log().append_transient(GETACK), Relaxed);
     }
 
-    /// Like [`Replication::request_acks`], but for background threads. Does nothing on a replica. `may_append` is
-    /// called while no thread can have exclusive access.
+    /// Like [`Replication::request_acks`], but for background threads. Does nothing on a replica, or if `may_append`
+    /// returns false. No thread can have exclusive access while `may_append` runs.
     pub fn request_acks_if(&self, may_append: impl FnOnce() -> bool) {
-        // Prevents a change of role: a replica must not append to its master's stream.
+        // Block role changes: a replica must not append to its master's stream.
         let _no_exclusive = self.gate.enter_background();
         if !self.is_replica() && may_append() {
             self.request_acks();
@@ -83,7 +86,8 @@ impl Replication {
         self.data.log().end() > self.in_sync.asked_offset.load(Relaxed)
     }
 
-    /// Appends a GETACK to the log if replies are waiting for writes logged since the last one. Returns whether it did.
+    /// Appends a GETACK to the log if client replies are waiting on writes logged since the previous GETACK. Returns
+    /// whether one was appended.
     ///
     /// Requires: the role cannot change.
     pub fn request_commit(&self) -> bool {
@@ -94,8 +98,8 @@ impl Replication {
         is_needed
     }
 
-    /// Returns the log offset that an acknowledgment of `offset` covers. A response to GETACK does not count the GETACK
-    /// itself, so this adds it.
+    /// Returns the log offset that an acknowledgment of `offset` covers. The offset in a response to GETACK excludes
+    /// the GETACK command itself, so its length is added here.
     pub fn confirmed_by(&self, offset: u64) -> u64 {
         let asked = self.in_sync.asked_offset.load(Relaxed);
         debug_assert!(
@@ -167,13 +171,13 @@ impl Replication {
         self.recorder.notify();
     }
 
-    /// Waits for `at_most`, or until the rule changes.
+    /// Waits until the commit rule changes, or until `at_most` has elapsed.
     pub fn wait_for_rule(&self, at_most: Duration) {
         self.in_sync.bell.wait(at_most);
     }
 
-    /// Returns the input for reviewing which replicas are in sync: this master's state, and the names and acknowledged
-    /// offsets of the online replicas.
+    /// Returns the data needed to decide which replicas are in sync: this master's state, and the names and
+    /// acknowledged offsets of the online replicas.
     pub fn round(&self, is_busy: bool) -> (ReviewRound, Vec<(String, u64)>) {
         let round = ReviewRound {
             now_ms: clock::steady_ms(),
@@ -223,12 +227,12 @@ impl Replication {
         }));
     }
 
-    /// Outside a cluster: returns the addresses of the in-sync replicas of a synchronous master.
+    /// Returns the addresses of the in-sync replicas, or `None` unless this node is a standalone synchronous master.
     pub fn listed_standalone(&self) -> Option<Vec<String>> {
         self.in_sync.roster.lock().as_ref().map(|roster| roster.listed().cloned().collect())
     }
 
-    /// Returns how much of the log this replica may confirm to a synchronous master.
+    /// Returns the highest log offset that this replica may confirm to a synchronous master.
     fn safe_offset(&self, end: u64) -> u64 {
         let aof = self.disk.aof();
         let settings = self.config.settings();
@@ -241,7 +245,7 @@ impl Replication {
         }
     }
 
-    /// Returns the REPLCONF ACK command for the master. It includes the offset in the AOF, if there is one.
+    /// Builds the REPLCONF ACK command for the master. If the AOF is enabled, the command includes the fsynced offset.
     pub(crate) fn acknowledgement(&self) -> Vec<u8> {
         let end = self.data.log().end();
         let on_disk =
@@ -257,7 +261,8 @@ impl Replication {
         command
     }
 
-    /// Returns the answer to GETACK. If writes are not on disk yet, [`Replication::owed_acknowledgement`] follows.
+    /// Returns the response to GETACK. If some writes are not on disk yet, [`Replication::owed_acknowledgement`]
+    /// acknowledges them later.
     pub(crate) fn answer_getack(&self) -> Vec<u8> {
         let end = self.data.log().end();
         let is_owed = self.safe_offset(end) < end && self.in_sync.tells_safe_offset.load(Relaxed);

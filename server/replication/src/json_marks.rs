@@ -1,9 +1,9 @@
-//! Keeps JSON writes away from log readers that would [interpret them differently](protocol::json_rules).
+//! Prevents JSON writes from reaching write log readers that would [interpret them differently](protocol::json_rules).
 //!
-//! A master logs each write in a form that all its readers understand. A replica cannot, because it forwards its
-//! master's stream. Instead, it *marks* each write with its semantics (Redis or Valkey), and disconnects sub-replicas
-//! that would apply the wrong ones. `dialects.rs` handles Redis and Valkey sub-replicas, and this file handles Balas
-//! releases that do not support marks.
+//! A master logs each write in a form that all its readers understand. A replica cannot do so, because it forwards its
+//! master's stream. Instead, it *marks* each write with the semantics that apply (Redis or Valkey), and disconnects
+//! sub-replicas that would use the wrong semantics. `dialects.rs` handles Redis and Valkey sub-replicas. This file
+//! handles Balas releases that do not support marks.
 
 use crate::Replication;
 use os::log;
@@ -27,8 +27,8 @@ pub(crate) struct JsonReaders {
     valkey_only_end: AtomicU64,
 }
 
-/// A guard that registers a reader of the write log that may run Valkey but is not a replica, such as a migration
-/// target.
+/// A guard that registers a write log reader other than a replica, such as a migration target, as possibly running
+/// Valkey.
 pub struct ValkeyReader(Arc<AtomicUsize>);
 
 impl Drop for ValkeyReader {

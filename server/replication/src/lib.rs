@@ -3,7 +3,7 @@
 //! [`Replication`] holds the state for both roles. [`Master`] identifies the server to follow, and [`Replica`]
 //! describes a connected replica. Start with [`Replication::run_link`] for the replica's side, and
 //! [`Replication::serve_request`] for the master's. `docs/internals/newest-data.md` explains how nodes find the newest
-//! copy after restarts.
+//! copy of the dataset after restarts.
 //!
 //! ```text
 //!  master                                      replica
@@ -87,7 +87,7 @@ pub struct Replication {
     disk: Arc<Disk>,
     tls: Arc<Tls>,
     link_state: AtomicCell<LinkState>,
-    /// Replicas whose last acknowledgement is recent enough for `min-replicas-to-write`.
+    /// The number of replicas whose last acknowledgment is recent enough for `min-replicas-to-write`.
     good_replicas: AtomicUsize,
     replicas: ComponentMutex<BTreeMap<u64, Replica>>,
     /// The streams to the replicas. Changed only while `replicas` is locked.
@@ -100,25 +100,25 @@ pub struct Replication {
     /// The client ID of the connection to the master; 0 for none. Set while `target` is locked, and reset
     /// with exclusive access, so commands of an old connection cannot change the dataset.
     link: AtomicU64,
-    /// The time of the last data from the master, by [`clock::steady_ms`].
+    /// When data last arrived from the master, as a [`clock::steady_ms`] timestamp.
     master_io_ms: AtomicI64,
     /// Bytes of the stream that were received, but not applied yet.
     unapplied_bytes: AtomicU64,
-    /// The time when the link to the master went down, by [`clock::steady_ms`]. 0 if it has never been up.
+    /// When the link to the master went down, as a [`clock::steady_ms`] timestamp. 0 if the link has never been up.
     link_down_since_ms: AtomicI64,
-    /// This process has synced with the current master, and has not discarded that dataset since.
+    /// Whether this process has synced with the current master and has not discarded that dataset since.
     ever_synced: AtomicBool,
     /// The offset at which [`Replication::is_catching_up_after_start`] becomes false.
     catches_up_at: AtomicU64,
-    /// The time from which `repl-backlog-ttl` counts, by [`clock::steady_ms`].
+    /// When the backlog was last in use, as a [`clock::steady_ms`] timestamp. `repl-backlog-ttl` counts from this time.
     backlog_used_ms: AtomicI64,
-    /// When [`Replication::awaits_balancer`] stops being true, by [`clock::steady_ms`].
+    /// When [`Replication::awaits_balancer`] becomes false, as a [`clock::steady_ms`] timestamp.
     balancer_due_ms: AtomicI64,
     watched: Option<Mutex<sentinel::SentinelWatch>>,
-    /// When writes began waiting for the Sentinels' confirmation, by [`clock::steady_ms`].
+    /// When writes began waiting for the Sentinels to confirm this node as master, as a [`clock::steady_ms`] timestamp.
     held_since_ms: AtomicI64,
-    /// The `roll-call` thread, which announces this server to its former peers after it loses its Sentinels, is
-    /// running.
+    /// Whether the `roll-call` thread is running. When this server loses its Sentinels, that thread announces the
+    /// server to its former peers.
     is_in_roll_call: AtomicBool,
     /// See [`SentinelMonitoring::note_login`].
     shares_password: AtomicBool,
@@ -259,8 +259,8 @@ impl Replication {
             self.watched().inspect(|watched| watched.link_ended(conn));
         }
         if conn.feed().is_some() {
-            // Shut the socket down. Closing it would not end the connection, because the `snapshot` thread may have
-            // another handle to it.
+            // Shut the socket down explicitly. Closing this handle is not enough, because the `snapshot` thread may
+            // hold a duplicate.
             conn.socket().shutdown();
             self.replica_gone(conn.session().id());
         }
@@ -300,7 +300,8 @@ impl Replication {
         self.feeds.load().len()
     }
 
-    /// Returns the offset up to which replies to writes may have been sent, while there are replicas.
+    /// Returns the offset up to which the log has been sent to the replicas. While there are replicas, replies to later
+    /// writes are held back.
     pub fn sent_offset(&self) -> u64 {
         self.sent_offset.load(Ordering::Acquire)
     }
@@ -311,7 +312,7 @@ impl Replication {
         self.has_replicas() && offset > self.sent_offset()
     }
 
-    /// Sends the log to all replicas, as far as their sockets accept it.
+    /// Sends each replica as much of the log as its socket accepts.
     ///
     /// Requires: no slot is locked.
     pub fn feed(&self, write_log: &WriteLog, settings: &Settings, now_ms: i64, stats: &ThreadStats) {
@@ -334,11 +335,11 @@ impl Replication {
         self.link() == client
     }
 
-    /// Counts the replicas whose last acknowledgement is recent enough for `min-replicas-to-write`.
+    /// Recounts the replicas whose last acknowledgment is recent enough for `min-replicas-to-write`.
     pub fn count_good(&self) {
         let now_ms = clock::steady_ms();
         let max_lag_seconds = self.config.settings().min_replicas_max_lag_seconds as i64;
-        // Redis compares whole seconds, too.
+        // Compare whole seconds, as Redis does.
         let good = self.count_online(|replica| now_ms / 1000 - replica.acked_ms / 1000 <= max_lag_seconds);
         self.good_replicas.store(good, Ordering::Relaxed);
     }
@@ -364,7 +365,7 @@ impl Replication {
         self.mailboxes.post_all(|| Mail::Kill { client });
     }
 
-    /// Sends acknowledgements or pings, and checks timeouts. Runs about once a second.
+    /// Sends acknowledgments or pings, and checks timeouts. Runs about once a second.
     pub fn cron(&self, second: u64) {
         let now_ms = clock::steady_ms();
         let settings = self.settings();
@@ -373,7 +374,8 @@ impl Replication {
             let link = self.link();
             if link != 0 {
                 self.mailboxes.post(0, Mail::Push { client: link, bytes: self.acknowledgement() });
-                // The timeout is shorter if the master has moved: a link to its old address can be dead without being closed.
+                // Use a shorter timeout if the master's address has changed: the link to the old address may be dead
+                // without having been closed.
                 let max_silence_ms = match self.target.lock().has_moved {
                     true => timeout_ms.min((settings.repl_ping_period_seconds as i64 + 2) * 1000),
                     false => timeout_ms,
@@ -384,9 +386,10 @@ impl Replication {
                 }
             }
         } else if self.has_replicas() && second.is_multiple_of(settings.repl_ping_period_seconds.max(1)) {
-            // Prevents a change of role: a replica must not append to its master's stream.
+            // Block role changes: a replica must not append to its master's stream.
             let _no_exclusive = self.gate.enter_background();
-            // No ping is logged while writes are paused, because a failover may wait for a replica to reach the end of the log.
+            // Skip the PING while writes are paused, because a failover may be waiting for a replica to reach the end
+            // of the log.
             if !self.is_replica() && !self.data.are_writes_paused() {
                 self.data.log().append_transient(PING);
             }
@@ -411,7 +414,8 @@ impl Replication {
         }
     }
 
-    /// Returns how many nodes have the log up to `offset` in their AOF: this node (0 or 1), and replicas.
+    /// Returns the WAITAOF counts for `offset`: whether this node has fsynced its AOF up to there (0 or 1), and how
+    /// many replicas have.
     pub fn on_disks(&self, offset: u64) -> (usize, usize) {
         let own = self.disk.aof().durable_offset().is_some_and(|durable| durable >= offset)
             && !self.disk.aof().lacks_writes();
@@ -430,7 +434,7 @@ pub fn reply_on_disks(reply: &mut Reply<'_>, own: usize, replicas: usize) {
     reply.integer(replicas as i64);
 }
 
-/// Returns the error of WAITAOF for a node without AOF.
+/// Returns the WAITAOF error for a node whose AOF is disabled.
 pub fn no_aof() -> ReplyError {
     ReplyError::fixed("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.")
 }

@@ -21,10 +21,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The delay between attempts.
+/// The delay between connection attempts.
 const RETRY: Duration = Duration::from_millis(500);
-/// The delay between attempts just after the link is lost. A master that restarts without its data must be detected
-/// before it serves clients.
+/// The delay between attempts just after the link is lost. It is short so that a master that restarts without its data
+/// is detected before serving clients.
 const RETRY_SOON: Duration = Duration::from_millis(100);
 /// The delay after a failed attempt for which the master had already created a snapshot.
 const RETRY_SNAPSHOT: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ impl Replication {
         let mut target = self.target.lock();
         loop {
             let pause = target.pause_after_failure();
-            // In a cluster, the master's address may be unknown.
+            // Keep waiting while the host is empty: in a cluster, the master's address may not be known yet.
             match target.master.clone().filter(|master| self.is_link(0) && !master.host.is_empty()) {
                 Some(master) if pause.is_zero() => return (target.generation, master),
                 Some(_) => target.wait_for(&self.target_changed, pause),
@@ -63,7 +63,8 @@ impl Replication {
         }
     }
 
-    /// Returns the delay before the next attempt: a tenth of the link's downtime, clamped to a range.
+    /// Returns the delay before the next attempt. After a lost link, this is a tenth of the downtime, clamped between
+    /// `RETRY_SOON` and `RETRY`.
     fn retry_delay(&self) -> Duration {
         if !self.ever_synced.load(Ordering::Relaxed) || self.master_lost_data() {
             return RETRY;
@@ -90,7 +91,7 @@ enum PsyncReply {
         replid: String,
         offset: u64,
     },
-    /// The master does not have the command, or does not allow it.
+    /// The master does not support PSYNC, or does not permit it.
     Unsupported,
 }
 
@@ -126,7 +127,7 @@ impl LinkAttempt<'_> {
                     .to_owned()
             }
             io::ErrorKind::TimedOut => "Timeout connecting to the MASTER...".to_owned(),
-            // This error is not from the socket. Its text says what failed.
+            // Log the message as is: this is not a socket error, and it already says what failed.
             io::ErrorKind::Other if error.get_ref().is_some() => error.to_string(),
             _ => format!("Error condition on socket for SYNC: {}", strerror(error)),
         };
@@ -178,8 +179,8 @@ impl LinkAttempt<'_> {
         };
         keeping_alive(&mut wire, |_| self.keep_files(verdict.lineage(), true))?;
         replication.link_state.store(LinkState::Sync);
-        // An election sets `must_keep_data` and then reads the link state, and this thread does the reverse. The fence
-        // ensures that at least one sees the other and backs off.
+        // An election sets `must_keep_data` and then reads the link state, while this thread sets the link state and
+        // then reads `must_keep_data`. The fence ensures that at least one side sees the other's write and backs off.
         std::sync::atomic::fence(Ordering::SeqCst);
         if replication.in_sync.must_keep_data.load(Ordering::SeqCst) {
             return Err(sync_error("This replica is a failover candidate, so it keeps its data."));
@@ -195,7 +196,8 @@ impl LinkAttempt<'_> {
     /// Checks that the server is the expected master, and that its dataset may replace this node's.
     fn check_master(&self, wire: &mut Peer<'_>, is_balas: bool) -> io::Result<MasterCheck> {
         let data = &self.replication.data;
-        // The transaction that changed the master or killed the link may still be running and appending to the log.
+        // Take exclusive access to wait for running commands: the transaction that changed the master or killed the
+        // link may still be appending to the log.
         let exclusive = self.enter_exclusive()?;
         if self.replication.failover.asks_target() {
             return Ok(MasterCheck::Acceptable(Lineage::default()));
@@ -209,7 +211,7 @@ impl LinkAttempt<'_> {
     fn handshake(&self, wire: &mut Peer<'_>) -> io::Result<(bool, bool)> {
         let settings = self.replication.settings();
         let pong = wire.ask(&[b"PING"])?;
-        // A master that requires a password replies with an error here. AUTH follows.
+        // Accept authentication errors, because AUTH has not been sent yet.
         if !pong.starts_with('+') && !pong.starts_with("-NOAUTH") && !pong.starts_with("-NOPERM") {
             return Err(sync_error(format!("Error reply to PING from master: '{pong}'")));
         }
@@ -233,10 +235,12 @@ impl LinkAttempt<'_> {
         let answer = wire.ask(&words.map(str::as_bytes).collect::<Vec<_>>())?;
         let is_balas = answer.strip_prefix('+') == Some(CAPABLE_REPLY);
         self.replication.in_sync.tells_safe_offset.store(is_balas, Ordering::Relaxed);
-        // Valkey sends expiring hash fields only to replicas that report a recent version. Redis replies with an error.
+        // Report a recent version, which Valkey requires before it sends expiring hash fields. Redis rejects this
+        // option, so the reply also tells the two apart.
         let is_valkey = !is_balas && wire.ask(&[b"REPLCONF", b"version", VALKEY_VERSION])?.starts_with('+');
         if let Some(id) = self.master.own_node_id.as_ref().filter(|_| is_balas || is_valkey) {
-            // Balas needs the ID for its in-sync set, and Valkey to hand over before a shutdown.
+            // A Balas master needs the node ID for its in-sync set. A Valkey master needs it to fail over before a
+            // shutdown.
             wire.ask(&[b"REPLCONF", b"set-cluster-node-id", id.as_bytes()])?;
         }
         Ok((is_balas, is_valkey))
@@ -294,8 +298,8 @@ impl LinkAttempt<'_> {
         Err(sync_error(format!("the failover target replied '{answer}'")))
     }
 
-    /// Handles a partial resync. If the master has a new replication ID, the replicas of this node are disconnected,
-    /// so that they learn it before they receive new data.
+    /// Handles a partial resync. If the master has a new replication ID, disconnects this node's own replicas, so that
+    /// they learn the ID before they receive new data.
     fn continue_history(&self, replid: Option<String>, verdict: &MasterCheck) -> io::Result<()> {
         let master = self.master.name();
         log::event!(

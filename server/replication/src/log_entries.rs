@@ -6,7 +6,7 @@ use protocol::{Argv, Slot};
 use std::ops::Range;
 use write_log::WriteLog;
 
-/// The log is read in parts of at least this size.
+/// The minimum chunk size for reading the log.
 const PART_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy)]
@@ -19,11 +19,12 @@ pub struct LogEntry<'a> {
 /// What an entry changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EntryKind {
-    /// No data: PING, SELECT, MULTI, EXEC, a Pub/Sub message.
+    /// Changes no data: PING, SELECT, MULTI, EXEC or a Pub/Sub message.
     WithoutData,
-    /// Keys of one slot.
+    /// Changes keys in a single slot.
     Slot(Slot),
-    /// Anything: keys of several slots, whole databases, functions. Also a command that this node does not know.
+    /// May change anything, such as keys in several slots, whole databases or functions. Also used for unknown
+    /// commands.
     Global,
 }
 
@@ -46,7 +47,7 @@ impl LogEntry<'_> {
     }
 }
 
-/// Whether `stream` consists of whole entries that all pass a test. Requires: it begins outside a transaction.
+/// Whether `stream` consists of complete entries that all pass `test`. Requires: `stream` begins outside a transaction.
 pub fn all_entries(stream: &[u8], mut test: impl FnMut(LogEntry<'_>) -> bool) -> bool {
     test_whole_entries(stream, &mut false, &mut test) == Some(stream.len())
 }
@@ -72,7 +73,8 @@ pub(crate) fn all_logged(
     stream.is_empty()
 }
 
-/// Returns the length of the whole entries at the beginning of `stream`. `None` if one is invalid or fails the test.
+/// Returns the total length in bytes of the complete entries at the start of `stream`, or `None` if any entry is
+/// invalid or fails `test`.
 fn test_whole_entries(
     stream: &[u8],
     in_transaction: &mut bool,

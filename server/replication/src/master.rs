@@ -24,12 +24,12 @@ impl Replication {
                     feed.acknowledged();
                 }
                 self.acked(conn.session().id(), offset, on_disk, safe);
-                // Clients on all threads can be waiting for acknowledgements.
+                // Wake all I/O threads, because any of them may have clients waiting for this acknowledgment.
                 self.mailboxes.post_all(|| Mail::LogMoved);
             }
             // Bypass the reply buffer, which is discarded after each command from the master.
             ConnRequest::AckMaster => conn.output_mut().extend_from_slice(&self.answer_getack()),
-            // Not about replication.
+            // The caller handles these requests, which are unrelated to replication.
             ConnRequest::Debug
             | ConnRequest::ShareSocket(_)
             | ConnRequest::UserChanged
@@ -58,8 +58,8 @@ impl Replication {
         let waiting =
             WaitingReplica { client, socket, kind, expects_fullresync, snapshot_only, label, since_ms };
         if let Some(offset) = self.request_full_sync(waiting) {
-            // The log may have dropped this offset if the other replicas are gone. Then this replica must
-            // reconnect.
+            // The replica has joined a running snapshot. If that snapshot's other replicas have disconnected, the log
+            // may no longer contain its offset. In that case, close the connection so that the replica retries.
             conn.output_mut().extend_from_slice(self.announcement(offset).as_bytes());
             if conn.flush().is_err() {
                 conn.close_asap();
@@ -72,7 +72,7 @@ impl Replication {
     }
 
     fn start_feed(self: &Arc<Self>, conn: &mut Conn, cursor: Option<Cursor>, acknowledges: bool) {
-        // The stream must begin after the reply to PSYNC.
+        // Flush first, because the replication stream must not overtake the reply to PSYNC.
         if conn.flush().is_err() || !conn.output().is_empty() {
             conn.close_asap();
         }
@@ -142,7 +142,7 @@ impl Replication {
         if ttl_seconds == 0 || unused_seconds <= ttl_seconds as i64 {
             return;
         }
-        // Neither the role nor the replicas may change meanwhile.
+        // Block changes to the role and the replica list, then check again.
         let _unchanged = (self.gate.enter_background(), self.replicas.lock());
         if is_unused() {
             self.data.log().set_backlog(Backlog::Absent);
@@ -169,7 +169,7 @@ impl Replication {
         }
     }
 
-    /// Records an empty line, which a replica sends while it loads its snapshot, to show that it is alive.
+    /// Records a keepalive newline, which a replica sends while loading its snapshot.
     pub(crate) fn heard_from(&self, client: u64) {
         if let Some(replica) = self.replicas.lock().get_mut(&client) {
             replica.acked_ms = clock::steady_ms();
@@ -187,7 +187,8 @@ impl Replication {
         self.count_good();
     }
 
-    /// Whether this node is a replica that will soon receive the stream up to `offset` from its master.
+    /// Whether `offset` in the stream `replid` is ahead of this replica's log, but is expected to arrive soon from its
+    /// master.
     pub fn will_reach(&self, log: &WriteLog, replid: &[u8], offset: i64) -> bool {
         self.is_replica()
             && self.is_link_up()

@@ -1,6 +1,6 @@
-//! Before a replica discards its data, it checks that the server really is its master, and which of them has the newer
-//! data. To do so, they compare *lineages*: the sequences of *terms* (replication IDs with end offsets) that their
-//! datasets have gone through.
+//! Before a replica discards its data, it verifies its master's identity and determines which of the two nodes has the
+//! newer data. To do so, it compares their *lineages*. A lineage is the sequence of *terms* (replication IDs with end
+//! offsets) that a dataset has gone through.
 //!
 //! ```text
 //!  replica                            master
@@ -12,8 +12,8 @@
 //! replicas that do not read LINEAGE. The master appends `balas-no-files` if its shard persists nothing, and the age of
 //! its last [recovery](crate::recovery) if there was one.
 //!
-//! For a Redis or Valkey master, the replica infers part of the lineage from INFO. If it may not run INFO, the only
-//! sign of data loss is a snapshot without keys.
+//! For a Redis or Valkey master, the replica infers part of the lineage from INFO. If the replica is not permitted to
+//! run INFO, the only sign of data loss is an empty snapshot.
 //!
 //! A replica whose data [outranks](Lineage::outranks) its master's refuses to sync, and waits to be promoted.
 
@@ -33,11 +33,11 @@ pub const CAPABILITY: &str = "balas";
 pub const READS_RDB_17: &str = "balas-rdb-17";
 /// The capability announced by a replica that can distinguish its master's clean shutdown from a crash.
 pub const KNOWS_STOP_MARK: &str = "balas-stop";
-/// A replica without save points and without an AOF sends this as a capability.
+/// The capability announced by a replica that has neither save points nor an AOF.
 pub const PERSISTS_NOTHING: &str = "balas-no-files";
-/// The reply of a master that knows [`CAPABILITY`].
+/// The reply to REPLCONF CAPA from a master that supports [`CAPABILITY`].
 pub const CAPABLE_REPLY: &str = "OK balas";
-/// The maximum length of the master's reply to INFO or CLUSTER MYID.
+/// The maximum length, in bytes, of the master's reply to INFO or CLUSTER MYID.
 const REPLY_MAX: u64 = 64 * 1024;
 
 /// The result of checking the master's dataset before PSYNC.
@@ -45,8 +45,8 @@ const REPLY_MAX: u64 = 64 * 1024;
 pub(crate) enum MasterCheck {
     /// The master's dataset may replace this node's. The lineage is empty if the master did not report one.
     Acceptable(Lineage),
-    /// The master's dataset is acceptable only if its snapshot has keys, or it continues this node's replication
-    /// history.
+    /// The check was inconclusive. The master's dataset is acceptable only if it has keys or continues this node's
+    /// replication history.
     Unknown,
 }
 
@@ -91,7 +91,8 @@ impl Replication {
         self.standing().master_lost_data
     }
 
-    /// Lets the next full sync replace the dataset, whatever the master has. Does nothing if the link is up.
+    /// Allows the next full sync to replace the dataset, even if the master's data is older. Does nothing if the link
+    /// is up.
     pub fn accept_master(&self) {
         let mut target = self.target.lock();
         if target.master.is_none() || self.is_link_up() {
@@ -185,7 +186,8 @@ impl LinkAttempt<'_> {
             number("aof_enabled") == Some(0) && number("rdb_last_load_keys_loaded") == Some(0);
         let is_young =
             number("uptime_in_seconds").is_some_and(|seconds| seconds <= OBJECTION_MS as u64 / 1000);
-        // A server that was a replica has a second ID, and may have got its keys from the stream.
+        // A promoted replica, recognizable by its secondary replication ID, does not count as having started empty: it
+        // may have received its keys through replication.
         let previous =
             field("master_replid2").zip(number("second_repl_offset").and_then(|at| at.checked_sub(1)));
         let has_started_empty = field("role") == Some("master")
@@ -204,27 +206,30 @@ impl LinkAttempt<'_> {
         Some((lineage, replid.to_owned()))
     }
 
-    /// Checks a full sync after [`MasterCheck::Unknown`]. `has_keys` is false if the snapshot is known to have none.
+    /// Decides whether to accept a full sync's snapshot when the earlier check returned [`MasterCheck::Unknown`].
+    /// `has_keys` is false if the snapshot is known to be empty.
     pub(crate) fn check_snapshot(&self, replid: &str, offset: u64, has_keys: bool) -> io::Result<()> {
         let is_lost = self.was_refused(replid) || !has_keys && self.is_new_history(replid, offset, true);
         if is_lost { self.decide(&empty_start_lineage(replid), replid) } else { Ok(()) }
     }
 
-    /// Whether a server with this replication ID and offset has started from scratch. A server that only changed its ID
-    /// keeps its offset. If both offsets are 0, the result is `is_unused`: the server has no keys, or has never had a
-    /// replica.
+    /// Whether a server with this replication ID and offset has started from scratch. A different ID is not enough: a
+    /// server that only changed its ID keeps its offset, so the offset must also be lower than this node's. If both
+    /// offsets are 0, `is_unused` decides. It means that the server has no keys or has never had a replica.
     fn is_new_history(&self, replid: &str, offset: u64, is_unused: bool) -> bool {
         let data = &self.replication.data;
         replid != data.history().ids().replid && (offset == 0 && is_unused || offset < data.log().end())
     }
 
-    /// Whether the master was refused with this replication ID. It may have accepted writes since.
+    /// Whether this node has already refused a master with this replication ID. The refusal stands even if that master
+    /// has since accepted writes and no longer looks empty.
     fn was_refused(&self, replid: &str) -> bool {
         matches!(&self.replication.target.lock().consent, SyncConsent::Refused { replid: id } if id == replid)
     }
 
-    /// Fails if this node has newer data than the master. For a master that cannot report later how it started, pass
-    /// its `replid` so that the refusal is remembered.
+    /// Fails if this node refuses to sync because its data is newer than the master's. For a Redis or Valkey master,
+    /// pass its `replid` so that the refusal is remembered: a later check may no longer show that the master started
+    /// empty.
     fn decide(&self, master: &Lineage, replid: &str) -> io::Result<()> {
         let replication = self.replication;
         let own = replication.lineage();
@@ -234,8 +239,8 @@ impl LinkAttempt<'_> {
         if target.consent != SyncConsent::Given {
             let has_claim = target.has_history() || target.loaded.are_foreign && master.is_blank;
             let may_refuse = is_restored || has_claim && can_take_over;
-            // Outside a cluster, an outdated configuration file can tell a master to replicate from the node that it
-            // replaced.
+            // Also refuse to sync from the master that this node replaced. Outside a cluster, an outdated configuration
+            // file can still point to that node.
             let is_successor = target.was_master && self.master.node_id.is_none() && own.succeeds(master);
             if may_refuse
                 && (is_successor || own.outranks(master, replication.ever_synced.load(Ordering::Relaxed)))
@@ -280,8 +285,8 @@ impl LinkAttempt<'_> {
         )))
     }
 
-    /// Sends a command, and returns its reply: a string, or the error of a server without cluster support. `None` if the
-    /// link may not use the command.
+    /// Sends a command to the master and returns the bulk string reply, or the error line if cluster support is
+    /// disabled there. Returns `None` if the master rejects the command, in which case it is not sent again.
     fn inquire(&self, wire: &mut Peer<'_>, command: &'static str) -> io::Result<Option<String>> {
         if self.lock_target()?.denied.contains(&command) {
             return Ok(None);

@@ -23,8 +23,8 @@ struct PreSyncState {
     is_master_blank: bool,
     /// This node is in a cluster, or monitored by Sentinels.
     is_member: bool,
-    /// This node has keys that belong to the master's shard. False for a cluster replica that changes shards, because
-    /// its former master still has those keys.
+    /// This node has keys that belong to the master's shard. False for a cluster replica that is moving to another
+    /// shard: its keys need not be preserved, because its former master still has them.
     has_keys_of_shard: bool,
 }
 
@@ -52,8 +52,8 @@ impl PreSyncState {
     fn reason_to_keep(self) -> Option<PreserveReason> {
         let is_continued = self.master == MasterData::HasAllWrites;
         if is_continued && self.loaded.have_new_writes {
-            // The master has the writes that this node made after loading its files, so it also has the data in those
-            // files.
+            // Nothing to preserve: the master has the writes that this node made after loading its files, so it also
+            // has the data in those files.
             None
         } else if matches!(self.start, FileOrigin::Replaced | FileOrigin::Restored) {
             Some(PreserveReason::ReplacedFiles)
@@ -105,7 +105,8 @@ impl LinkAttempt<'_> {
                 _ if !is_full_sync => MasterData::HasAllWrites,
                 _ if master.terms.is_empty() => MasterData::Unknown,
                 Relation::Equal | Relation::Behind if has_common_term => MasterData::HasAllWrites,
-                // Files without a replication ID are behind every dataset, even an unrelated one.
+                // Without a replication ID in common, the comparison proves nothing: files that have no ID compare as
+                // behind every dataset, even an unrelated one.
                 Relation::Equal | Relation::Behind => MasterData::Unknown,
                 _ => MasterData::LacksWrites,
             },
@@ -127,8 +128,8 @@ impl LinkAttempt<'_> {
         let why = reason.text(&format!("{}:{}", self.master.host, self.master.port));
         let exclusive = self.enter_exclusive()?;
         match replication.set_files_aside(exclusive.proof(), retention, &why) {
-            // Permission errors do not block the sync, because it cannot overwrite files in a read-only directory
-            // either.
+            // Do not block the sync on permission errors: if the directory is read-only, the sync cannot overwrite the
+            // files either.
             Err(error)
                 if !has_consent
                     && !matches!(
@@ -147,8 +148,8 @@ impl LinkAttempt<'_> {
 }
 
 impl Replication {
-    /// Sets this master's files aside before it deletes the keys of lost slots. Applies only if it loaded them as a
-    /// master, and either there have been no writes since or the deletion was postponed.
+    /// Sets this master's data files aside before the keys in its lost slots are deleted. Applies only if this node
+    /// loaded the files as a master, and either there have been no writes since or the deletion was postponed.
     pub fn keep_files_of_lost_slots(&self, proof: ExclusiveProof<'_>, was_postponed: bool) {
         if (was_postponed || !self.has_written()) && self.target.lock().loaded.as_master {
             self.keep_files_with_foreign_keys(proof);
@@ -159,8 +160,8 @@ impl Replication {
     pub fn keep_files_with_foreign_keys(&self, proof: ExclusiveProof<'_>) {
         self.target.lock().loaded.as_master = false;
         let why = "This node has keys of slots that belong to other masters, and deletes them.";
-        // The error has been logged. The keys must be deleted anyway, or they would reappear if this node regained the
-        // slots.
+        // Ignore the error, which has already been logged. The keys must be deleted regardless, or they would reappear
+        // if this node regained the slots.
         let _ = self.set_files_aside(proof, FileRetention::Unique, why);
     }
 

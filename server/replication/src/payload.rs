@@ -5,7 +5,7 @@ use peers::Peer;
 use persistence::storage::TemporaryFile;
 use std::io::{self, BufRead, Read, Write};
 
-/// The length of the marker after a snapshot of unknown length.
+/// The length, in bytes, of the EOF marker that ends a diskless snapshot.
 pub(crate) const MARK_LEN: usize = 40;
 
 /// The master's snapshot cannot be saved to disk. Another attempt will probably fail, too.
@@ -69,12 +69,13 @@ pub(crate) fn receive_exactly(wire: &mut Peer<'_>, file: &mut TemporaryFile, len
     Ok(len)
 }
 
-/// Reads the snapshot up to the marker. Bytes of the stream after the marker stay in the reader.
+/// Copies the snapshot to `file`, up to the EOF marker, and returns its size in bytes. Any bytes after the marker stay
+/// in the reader.
 pub(crate) fn receive_until(wire: &mut Peer<'_>, file: &mut TemporaryFile, mark: &[u8]) -> io::Result<u64> {
     let mut window = Vec::with_capacity(128 * 1024);
     let mut written = 0;
     loop {
-        // Consumes bytes only after the search, so that bytes after the marker stay in the reader.
+        // Search before consuming, so that bytes after the marker stay in the reader.
         let before = window.len();
         window.extend_from_slice(peek(wire)?);
         if let Some(at) = memchr::memmem::find(&window, mark) {
@@ -83,7 +84,7 @@ pub(crate) fn receive_until(wire: &mut Peer<'_>, file: &mut TemporaryFile, mark:
             return Ok(written + at as u64);
         }
         wire.input.consume(window.len() - before);
-        // The end of the window may be the beginning of the marker.
+        // Hold back the end of the window, which may be the start of the marker.
         let complete = window.len().saturating_sub(mark.len() - 1);
         file.write_all(&window[..complete]).map_err(SnapshotFileError::Write)?;
         written += complete as u64;
@@ -91,7 +92,7 @@ pub(crate) fn receive_until(wire: &mut Peer<'_>, file: &mut TemporaryFile, mark:
     }
 }
 
-/// Returns the next bytes without consuming them. Fails at the end of the connection.
+/// Returns the next bytes without consuming them. Fails on EOF.
 fn peek<'w>(wire: &'w mut Peer<'_>) -> io::Result<&'w [u8]> {
     Some(wire.input.fill_buf()?).filter(|bytes| !bytes.is_empty()).ok_or(io::ErrorKind::UnexpectedEof.into())
 }

@@ -1,7 +1,8 @@
 //! Allows a partial resync for a node that is ahead of its master only by pings and Pub/Sub messages.
 //!
-//! These commands have offsets, but change no data. So a master that has restarted from its files lacks them, and an old
-//! master may have sent some that its successor has not received.
+//! These commands advance the replication offset but change no data. They are not persisted, so a master that restarts
+//! from its files can be behind its replicas. Likewise, a former master may have logged some that its successor never
+//! received.
 
 use crate::attempt::LinkAttempt;
 use crate::log_entries::{EntryKind, all_logged};
@@ -19,8 +20,8 @@ impl LinkAttempt<'_> {
         if replication.data.history().is_unknown() || log.end() <= offset {
             return Ok(());
         }
-        // The log begins where the AOF that was loaded at startup ends. `quiet` is the last part of the stream before that point:
-        // it is known to have no writes, so it need not be read.
+        // After a restart, the log contains nothing from before the end of the loaded AOF. `quiet` is the offset range
+        // just before that point that is known to contain no writes, so the scan can skip it.
         let quiet = replication.recorder.quiet();
         let from = if quiet.contains(&offset) { quiet.end } else { offset };
         if log.end() - from > MAX_BYTES
@@ -29,7 +30,7 @@ impl LinkAttempt<'_> {
             return Ok(());
         }
         replication.recorder.forget_files();
-        // The replicas of this node are disconnected, because they have the removed part, too.
+        // Disconnect this node's own replicas, because they have also received the part being truncated.
         replication.close_feeds(exclusive.proof());
         replication.disk.aof().go_back_to(exclusive.proof(), offset)?;
         crate::transfer::forget_offsets(&mut exclusive, offset);

@@ -1,5 +1,5 @@
-//! The *record*: metadata about the dataset that a node saves for its next startup, where it shows whether the loaded
-//! files are complete and current.
+//! The *restart record*: metadata about the dataset that a node saves to disk. At the next startup, the node uses it to
+//! tell whether the loaded files are complete and current.
 //!
 //! Its main part is the *lineage*: the sequence of *terms* (replication IDs with end offsets) that the dataset has gone
 //! through. Only cluster nodes and servers monitored by Sentinel keep a record. `docs/internals/formats.md` describes
@@ -12,14 +12,15 @@ use store::StartupFiles;
 
 const FIRST_LINE: &str = "balas-record 1";
 const LAST_LINE: &str = "end";
-/// The maximum length of each address list.
+/// The maximum number of entries in each address list.
 pub(crate) const ADDRESSES_MAX: usize = 6;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RestartRecord {
     /// The dataset's lineage. The newest term's end is stored as 0, because only the data files have the real offset.
     pub lineage: Lineage,
-    /// The master from which the dataset came. On a master: its [predecessor](super::Replication::predecessor).
+    /// On a replica, the master that the dataset came from. On a master, its
+    /// [predecessor](super::Replication::predecessor): the master that it replaced.
     pub source: Option<String>,
     /// The offset at which this node was promoted. Meaningful only if there is a predecessor.
     pub promoted_at: u64,
@@ -29,7 +30,8 @@ pub(crate) struct RestartRecord {
     pub is_intact: bool,
     /// The replication ID and offset of the data files. `None` for an AOF that is still being written.
     pub files_at: Option<Term>,
-    /// The size and checksum of the RDB file at a clean shutdown. It identifies a file without a replication offset.
+    /// The size and checksum of the RDB file at a clean shutdown. Used to recognize a file that contains no replication
+    /// offset.
     pub dump_digest: Option<String>,
     /// The RDB file found at startup does not match `dump_digest`. This field is not saved.
     pub has_other_dump: bool,
@@ -37,7 +39,7 @@ pub(crate) struct RestartRecord {
     pub rules: Option<RestartRules>,
     /// The last replication position at which a master's dataset was seen to be empty.
     pub empty_at: Option<Term>,
-    /// The Unix time at which this node last served as a master, unless it has since synced from another.
+    /// The Unix time at which this node last served as a master. Cleared when it syncs from another master.
     pub served_ms: Option<i64>,
     /// This node is a master, or is a former master that has not accepted another master's data.
     pub was_master: bool,
@@ -50,11 +52,12 @@ pub(crate) struct RestartRecord {
     pub sync_file: Option<String>,
     /// This node has no persistence, and its dataset has not changed since the RDB file was saved.
     pub is_unchanged: bool,
-    /// The masters and replicas that this server has had under Sentinel, the earliest first.
+    /// The masters and replicas that this server has had while monitored by Sentinel, oldest first.
     pub peers: Vec<Address>,
     /// The peers that have not connected since an operator declared this server's dataset authoritative.
     pub overruled: Vec<Address>,
-    /// Under Sentinel: this server's most recent replicas, which are named in the log while it waits for them.
+    /// This server's most recent replicas, if it is monitored by Sentinel. After a restart, they are named in log
+    /// messages while the server waits for them.
     pub replicas: Vec<Address>,
     /// See [`SentinelMonitoring::note_login`](super::SentinelMonitoring::note_login).
     pub shares_password: bool,
@@ -113,7 +116,8 @@ impl RestartRecord {
             () if !has_keys => FileOrigin::Own,
             () if !is_recorded => FileOrigin::Unknown,
             () if self.was_replaced(is_aof, point.as_ref()) => FileOrigin::Replaced,
-            // An operator may have restored a copy of the last save, which looks like this node's own file.
+            // After a shutdown without saving, the origin is unknown: a copy of the last save restored by an operator
+            // would look exactly like this node's own file.
             () if self.end == ShutdownKind::Unsaved && lineage.start == FileOrigin::Own => {
                 FileOrigin::Unknown
             }
@@ -122,13 +126,14 @@ impl RestartRecord {
         let is_provisional = match lineage.start {
             FileOrigin::Replaced | FileOrigin::Restored => false,
             // An AOF without a valid offset annotation has no offset to compare, so the new term is provisional only if
-            // the last one was.
+            // the previous term was.
             FileOrigin::Own if is_aof && has_keys && point.is_none() => self.lineage.is_provisional(),
             FileOrigin::Own | FileOrigin::Unknown => true,
         };
         let is_saved = self.end == ShutdownKind::Saved && point == self.files_at;
         let is_complete = is_saved || has_keys && !is_recorded || is_aof && (has_keys || point.is_some());
-        // A power failure right after a promotion can lose writes that the predecessor has.
+        // Treat files that end before the promotion offset as incomplete. A power failure just after a promotion can
+        // lose writes that the previous master still has.
         let ends_before_promotion = self.source.is_some()
             && self.end == ShutdownKind::Open
             && !self.is_intact
@@ -150,16 +155,16 @@ impl RestartRecord {
         self.restart(if is_own { files } else { &StartupFiles::Missing }, false)
     }
 
-    /// Whether the RDB file of a node without persistence holds its latest dataset, because SAVE or BGSAVE had just
-    /// written it.
+    /// For a node without persistence: whether the loaded RDB file holds the previous process's final dataset, because
+    /// a SAVE or BGSAVE ran just before the exit.
     pub(crate) fn is_last_dataset(&self, files: &StartupFiles) -> bool {
         let is_newer_than_record = self.end == ShutdownKind::Open && self.point_of(files) != self.files_at;
         self.end == ShutdownKind::Saved
             || self.source.is_some() && (self.is_unchanged || is_newer_than_record)
     }
 
-    /// Whether the AOF was truncated or edited after a crash. In other cases, the files' replication position reveals a
-    /// change.
+    /// Whether the AOF was truncated or edited after a crash. After a clean shutdown, such a change is detected from
+    /// the files' replication position instead.
     pub(crate) fn was_aof_changed(&self, files: &StartupFiles) -> bool {
         self.end == ShutdownKind::Open && matches!(files, StartupFiles::Aof { is_damaged: true, .. })
     }
@@ -180,7 +185,8 @@ impl RestartRecord {
         if self.end != ShutdownKind::Open {
             return point != self.files_at.as_ref();
         }
-        // The process may have crashed after a save, but before updating this record.
+        // Also accept a file that is newer than the recorded position: the process may have crashed after a save, but
+        // before updating this record.
         let is_own = |point: &Term| match &self.files_at {
             Some(known) if known == point => true,
             Some(known) if self.is_before(point, known) => false,
@@ -200,7 +206,8 @@ impl RestartRecord {
         *self == RestartRecord { empty_at: self.empty_at.clone(), served_ms: self.served_ms, ..other.clone() }
     }
 
-    /// Returns `None` unless the text is a whole record. Unknown lines are ignored, so that later versions can add some.
+    /// Parses a record, or returns `None` if it is invalid or truncated. Unknown lines are ignored, so that later
+    /// versions can add fields.
     pub(crate) fn parse(text: &str) -> Option<RestartRecord> {
         let body = text.strip_prefix(FIRST_LINE)?.trim_end().strip_suffix(LAST_LINE)?;
         let field = |name: &str| body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

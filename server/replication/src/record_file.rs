@@ -18,7 +18,7 @@ pub(crate) struct RecordFile {
     saved: Option<(PathBuf, RestartRecord)>,
     /// Old files to delete after the next save.
     obsolete: Vec<PathBuf>,
-    /// When the file could not be written.
+    /// When the last save failed. Cleared by a successful save.
     failed_ms: Option<i64>,
 }
 
@@ -28,8 +28,8 @@ impl RecordFile {
         let old = ["replication.state".to_owned(), format!("watched-by-sentinels-{}", settings.own_port())];
         let [state, rules] = old.map(|name| settings.dir.join(name));
         let own = path(settings);
-        // Files from older releases (data format 3) take precedence. The first save of a record removes them, so any
-        // that exist are newer than the record.
+        // Files from older releases (data format 3) take precedence. Saving a record removes them, so if they exist,
+        // they were written after the record.
         match (read(&state), read(&rules), read(&own).map(|text| RestartRecord::parse(&text))) {
             (None, None, Some(Some(record))) => {
                 (RecordFile { saved: Some((own, record.clone())), ..RecordFile::default() }, record)
@@ -73,7 +73,7 @@ impl RecordFile {
         for path in
             self.obsolete.drain(..).filter(|path| self.saved.as_ref().is_none_or(|(own, _)| own != path))
         {
-            // If the removal fails, the next process detects that the file does not match the data.
+            // Ignore errors: if a stale file remains, the next startup detects that it does not match the data.
             let _ = fs::remove_file(path);
         }
     }

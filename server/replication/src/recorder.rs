@@ -2,6 +2,9 @@
 //! record describes the data files and the dataset's *lineage*: the sequence of replication IDs that it has had.
 //!
 //! A master that may have lost writes in a restart begins a *provisional* term (replication ID). Until the term is
+//!
+//! A dataset is *blank* if its shard has never had any data. Files are *intact* if they contain every write that this
+//! node acknowledged under synchronous replication.
 //! *settled*, a replica with newer data can *object*: it refuses to sync, so that it can take over.
 
 use crate::Replication;
@@ -42,7 +45,7 @@ pub(crate) struct LoadedFiles {
 pub(crate) struct Recorder {
     /// The previous process's record.
     pub(crate) last: RestartRecord,
-    /// Locked while the file is changed. `None` when the process is ending.
+    /// The record file, locked during each update. `None` once the shutdown has been recorded.
     file: Mutex<Option<RecordFile>>,
     notes: Mutex<RecorderState>,
     /// The saved value of [`RestartRecord::is_intact`].
@@ -62,22 +65,23 @@ struct RecorderState {
     is_complete: bool,
     /// The range of offsets at the end of the loaded AOF that is known to contain no writes.
     quiet: Option<Range<u64>>,
-    /// When the first write was noticed, and when a replica last objected, by [`clock::steady_ms`].
+    /// When the first write was noticed and (next field) when a replica last objected, as [`clock::steady_ms`]
+    /// timestamps.
     first_write_ms: Option<i64>,
     objected_ms: Option<i64>,
-    /// [`RestartRecord::empty_at`], and the number of changes until then.
+    /// The value for [`RestartRecord::empty_at`], and the dataset's change count at that position.
     empty: Option<(Term, u64)>,
     /// The Sentinels' restart rules, as last saved.
     saved_rules: Option<RestartRules>,
-    /// When the files were loaded, by [`clock::steady_ms`].
+    /// When the files were loaded, as a [`clock::steady_ms`] timestamp.
     loaded_ms: Option<i64>,
     /// Whether any master or replica of this process may persist its data. `None` until a peer has connected.
     has_persistent_peer: Option<bool>,
     /// The dataset [is blank](Lineage::is_blank) until its change count exceeds this value.
     blank_until: Option<u64>,
-    /// [`RestartRecord::replicas`].
+    /// The value for [`RestartRecord::replicas`].
     replicas: Vec<Address>,
-    /// [`RestartRecord::sync_file`].
+    /// The value for [`RestartRecord::sync_file`].
     sync_file: Option<String>,
 }
 
@@ -87,7 +91,8 @@ impl Recorder {
         let (file, mut last) =
             if config.is_sentinel { Default::default() } else { RecordFile::open(&settings) };
         if settings.cluster_enabled && !settings.dir.join(&settings.cluster_config_file).exists() {
-            // This node gets a new ID, so the record has another node's history.
+            // Discard the recorded history: without a cluster config file, this node gets a new node ID, so the record
+            // describes a different node.
             last = RestartRecord { sync_file: last.sync_file, ..RestartRecord::default() };
         }
         last.has_other_dump = last
@@ -169,8 +174,8 @@ impl Recorder {
         self.notes.lock().is_complete
     }
 
-    /// Whether this node has just started after a clean shutdown that saved its data. The other nodes may be about to
-    /// start too.
+    /// Whether this node has just started after a clean shutdown that saved its data. This suggests a planned restart,
+    /// in which the other nodes may be about to start too.
     pub(crate) fn is_planned_start(&self) -> bool {
         self.last.end == ShutdownKind::Saved
             && self.notes.lock().loaded_ms.is_none_or(|at_ms| clock::steady_ms() - at_ms < PLANNED_START_MS)
@@ -185,15 +190,15 @@ impl Recorder {
         self.notes.lock().quiet.as_ref().is_some_and(|quiet| quiet.end == offset)
     }
 
-    /// Forgets where the loaded AOF has ended, because the log does not continue its stream any more.
+    /// Forgets the loaded AOF's end offset. Called when the write log no longer continues from that offset.
     pub(crate) fn forget_files(&self) {
         self.notes.lock().quiet = None;
     }
 }
 
 impl Replication {
-    /// Whether the RDB file is a leftover from a full sync, and loading it would make it the shard's data. It may be
-    /// months old.
+    /// Whether the RDB file is a leftover from a full sync that would become the shard's dataset if loaded. Such a file
+    /// should be skipped, because it may be months old.
     pub fn has_leftover_dump(&self) -> bool {
         let last = &self.recorder.last;
         let settings = self.settings();
@@ -202,13 +207,14 @@ impl Replication {
             && self.recorder.has_sync_file(&settings)
     }
 
-    /// Whether this node's shard has never had any data, and the RDB file has some. Requires: only the AOF is loaded.
+    /// Whether the RDB file should be imported: it contains data, and this node's shard has never had any. Requires:
+    /// only the AOF is loaded.
     pub fn is_first_import(&self) -> bool {
         self.recorder.last.lineage.is_blank && self.is_blank() && disk::has_data(&self.settings().dbfilename)
     }
 
-    /// Whether this master was shut down cleanly, and no node in its shard persists data. An offline node then has no
-    /// data to wait for.
+    /// Whether this master was shut down cleanly and no node in its shard persists data. If so, there is no need to
+    /// wait for offline nodes, because they will come back empty.
     pub fn is_stopped_cache(&self) -> bool {
         self.recorder.last.is_cache && self.recorder.last.end != ShutdownKind::Open
     }
@@ -243,7 +249,8 @@ impl Replication {
         }
         let is_restored = restart.lineage.start == FileOrigin::Restored && !self.is_replica();
         self.recorder.has_intact_files.store(is_intact || is_restored, Ordering::Relaxed);
-        // If the node crashed before recording its promotion, the AOF may contain writes from an unrecorded term.
+        // Add a placeholder term: if this node crashed before recording its promotion, the AOF may contain writes from
+        // an unrecorded term.
         let was_replica = last.source.is_some() && last.promoted_at == 0;
         if was_replica && !self.is_replica() && matches!(files, StartupFiles::Aof { quiet: None, .. }) {
             restart.lineage.push(Term::new(random::hex(40), 0));
@@ -266,12 +273,14 @@ impl Replication {
             have_new_writes: false,
         };
         if !self.is_replica() {
-            // Without persistence, the predecessor lost its data when it exited, so there is nothing to wait for.
+            // If this node may have lost data, wait for the master that it replaced. That is pointless in a shard
+            // without persistence, where that master lost its data when it exited.
             let awaits_predecessor = may_lack_data && settings.cluster_enabled && !last.is_cache;
             (target.source, target.served_ms) =
                 (last.source.clone().filter(|_| awaits_predecessor), last.served_ms);
             target.promoted_at = last.promoted_at;
-            // An election winner that crashed before serving stays electable, in case its old master was re-elected.
+            // If this node won an election but crashed before serving, keep it eligible for another election, in case
+            // its old master has been reelected.
             let has_only_won = last.source.is_some() && last.served_ms.is_none() && !may_lack_data;
             target.linked_ms = has_only_won.then(clock::stable_wall_ms);
             if let Some(id) = &target.source {
@@ -283,7 +292,8 @@ impl Replication {
         } else if is_known
             && (settings.persists() || last.is_last_dataset(files) && !self.recorder.has_sync_file(&settings))
         {
-            // The Sentinels may have chosen another master, which a script then wrote into the configuration.
+            // Under Sentinel, prefer the configured master to the recorded one: a script may have updated the
+            // configuration after the Sentinels chose a new master.
             let named = target.master.as_ref().filter(|_| last.rules.is_some()).map(|master| master.name());
             (target.source, target.served_ms) = (named.or(last.source.clone()), last.served_ms);
         }
@@ -292,7 +302,8 @@ impl Replication {
         let mut notes = self.recorder.notes.lock();
         (notes.changes, notes.is_complete) = (changes, restart.is_complete);
         notes.loaded_ms = Some(clock::steady_ms());
-        // Without a record, only the files can show that there has been data.
+        // Check the files for signs of earlier data. Without a record, they are the only evidence that the dataset is
+        // not blank.
         let has_past = match files {
             StartupFiles::Missing => false,
             StartupFiles::Dump { point } => point.is_some() && !last.lineage.is_blank,
@@ -313,7 +324,8 @@ impl Replication {
         !self.is_replica() && self.data.history().is_provisional() && !self.recorder.is_complete()
     }
 
-    /// Whether the files loaded at startup had all writes that the last process has acknowledged in a synchronous shard.
+    /// Whether the files loaded at startup contained every write that the previous process acknowledged under
+    /// synchronous replication.
     pub fn has_intact_files(&self) -> bool {
         self.recorder.has_intact_files.load(Ordering::Relaxed)
     }
@@ -344,7 +356,8 @@ impl Replication {
 
     /// Records that this replica has synced with a master that has the given lineage.
     pub(crate) fn note_synchronized(&self, master: &Lineage) {
-        // A diskless sync leaves an old RDB file behind, which the next startup must not mistake for data to import.
+        // The dataset is not blank if the RDB file has data. A diskless sync leaves the old file behind, and the next
+        // startup would mistake it for data to import.
         let is_blank = master.is_blank && !self.has_data() && !disk::has_data(&self.settings().dbfilename);
         let blank_until = is_blank.then(|| self.data.changes());
         self.recorder.notes.lock().blank_until = blank_until;
@@ -363,8 +376,8 @@ impl Replication {
         !self.awaits_replicas() && self.data.changes() != self.recorder.notes.lock().changes
     }
 
-    /// Whether this cluster master has not served its slots since restarting. It already accepts functions and index
-    /// definitions, but these must not cause a replica to discard its keys.
+    /// Whether this cluster master has yet to serve its slots after a restart. Such a master already accepts functions
+    /// and index definitions, but they must not count as data, or a replica could discard its keys in their favor.
     fn awaits_replicas(&self) -> bool {
         self.data.history().is_provisional()
             && !self.is_replica()
@@ -398,7 +411,7 @@ impl Replication {
     /// Requires: the command is not in the log yet.
     pub fn all_flushed(&self, has_deleted: bool) {
         self.full_syncs.cancel();
-        // The command can count as one change, even if there were no keys.
+        // Allow for one more change: FLUSHALL can increment the change count even if there were no keys.
         let blank_until = (!has_deleted && self.is_blank()).then(|| self.data.changes() + 1);
         self.recorder.notes.lock().blank_until = blank_until;
         if !self.is_replica() {
@@ -432,12 +445,13 @@ impl Replication {
             }
             return;
         }
-        // No time for objections is needed if the master has waited for its replicas or Sentinels before its first write.
+        // Skip the objection period if this master already waited for its replicas or Sentinels before its first write.
         let has_waited = self.settings().cluster_enabled
             || self.recorder.last.rules.is_some() && self.recorder.is_complete();
         let objection_ms = if has_waited { 0 } else { OBJECTION_MS };
         let mut notes = self.recorder.notes.lock();
-        // While writes are held for the Sentinels, this master's role is still undecided.
+        // Do not settle while writes are paused for the Sentinels' confirmation, because this node's role is still
+        // undecided.
         if has_written
             && !self.data.holds().has(HoldOwner::Sentinels)
             && now_ms - *notes.first_write_ms.get_or_insert(now_ms) >= objection_ms
@@ -447,8 +461,8 @@ impl Replication {
         }
     }
 
-    /// Saves a restored dataset under its new replication ID. Otherwise, after a crash, the backup would look like an
-    /// outdated file.
+    /// Schedules a save of a restored dataset under its new replication ID, so that the backup is not mistaken for an
+    /// outdated file after a crash.
     fn save_restored(&self) {
         let settings = self.settings();
         if settings.appendonly || !self.keeps_record() {
@@ -461,7 +475,7 @@ impl Replication {
         }
     }
 
-    /// Schedules a save if an RDB file exists. A full sync leaves one even without save points.
+    /// Schedules a save if an RDB file exists. There may be one even without save points, left by a full sync.
     pub fn replace_dump_soon(&self) {
         if Path::new(&self.settings().dbfilename).exists() {
             self.disk.saves().schedule();
@@ -484,7 +498,7 @@ impl Replication {
     }
 
     fn update_record(&self) {
-        // Prevents a change of the role or of the history.
+        // Block changes to the role and the replication history.
         let no_exclusive = self.gate.enter_background();
         // Leave the record unchanged until loading has succeeded, because the files still contain the old dataset.
         if self.data.is_incomplete() {
@@ -518,7 +532,8 @@ impl Replication {
             self.recorder.notes.lock().empty = None;
             return;
         }
-        // If all replicas have accepted the dataset that was loaded at startup, none of them has newer writes.
+        // The dataset loaded at startup counts as complete once all replicas have accepted it, because then none of
+        // them has newer writes.
         let has_all_replicas =
             self.restart_rules().is_some_and(|rules| (1..=self.acked_by(0)).contains(&rules.replicas));
         if has_all_replicas && !self.is_unconfirmed() {
@@ -541,8 +556,8 @@ impl Replication {
 
     fn record(&self) -> RestartRecord {
         let mut lineage = self.lineage();
-        // Include the current ID although its term begins only with the first full sync. A data file from that term may
-        // be saved before the next record.
+        // Include the current replication ID, even though its term does not begin until the first full sync. A data
+        // file with that ID may be saved before the record is next updated.
         let history = self.data.history();
         let replid = history.ids().replid;
         if lineage.find(&replid).is_none() {
@@ -551,8 +566,8 @@ impl Replication {
         if let Some(term) = lineage.terms.last_mut() {
             term.end = 0;
         }
-        // Only a provisional term needs `has_keys`. Otherwise it stays true, so that the record is not rewritten each time the
-        // dataset becomes empty.
+        // `has_keys` matters only in a provisional term. In other terms, keep it true, so that the record is not
+        // rewritten each time the dataset becomes empty.
         lineage.has_keys |= !lineage.is_provisional();
         let target = self.target.lock();
         let source = target.source.clone();
@@ -611,7 +626,7 @@ impl Replication {
         record.end = match (is_saved, settings.appendonly) {
             (true, _) => ShutdownKind::Saved,
             (false, false) => ShutdownKind::Unsaved,
-            // The AOF may be incomplete, so the next start treats this shutdown as a crash.
+            // The AOF may be incomplete, so make the next startup treat this shutdown as a crash.
             (false, true) => ShutdownKind::Open,
         };
         if self.watched.is_some()

@@ -16,7 +16,7 @@ use threads::ExclusiveProof;
 /// timestamp, an age needs no synchronized clocks.
 const AGE_PREFIX: &str = "recovered-ms-ago=";
 
-/// The recoveries of this process. Times are from [`clock::steady_ms`].
+/// Tracks the recoveries performed on this node since the process started. Times are [`clock::steady_ms`] timestamps.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RecoveryState {
     has_unused_marker: bool,
@@ -75,7 +75,7 @@ impl Replication {
         }
     }
 
-    /// Returns the text that this node appends to its reply to REPLCONF HISTORY.
+    /// Returns the recovery age field for the REPLCONF HISTORY reply, or an empty string if there has been no recovery.
     pub(crate) fn recovery_age_text(&self) -> String {
         let last_ms = self.target.lock().recoveries.last_ms;
         last_ms.map_or(String::new(), |at_ms| format!(" {AGE_PREFIX}{}", clock::steady_ms() - at_ms))

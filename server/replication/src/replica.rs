@@ -1,4 +1,4 @@
-//! A replica, as its master knows it.
+//! A master's view of one of its replicas.
 
 use persistence::Dialect;
 use session::ReplicaHandshake;
@@ -27,18 +27,20 @@ pub struct Replica {
     pub state: ReplicaState,
     /// The replica's node ID in a cluster, and otherwise its address.
     pub(crate) name: String,
-    /// The offset that counts for [synchronous replication](super::in_sync). `None` before its first acknowledgement.
+    /// The offset that the replica has confirmed for [synchronous replication](super::in_sync). `None` before its first
+    /// acknowledgment.
     pub(crate) safe_offset: Option<u64>,
     /// The replica has the data up to `acked_offset`. After a full sync, this is false until it has loaded the snapshot.
     pub has_data: bool,
     pub acked_offset: u64,
-    /// The offset in the replica's AOF; `None` if it has none.
+    /// The replication offset up to which the replica has fsynced its AOF, or `None` if it has no AOF.
     pub on_disk_offset: Option<u64>,
-    /// The time of the last acknowledgement, by [`os::clock::steady_ms`].
+    /// When the last acknowledgment arrived, as an [`os::clock::steady_ms`] timestamp.
     pub acked_ms: i64,
-    /// False for a replica that has sent SYNC instead of PSYNC. It sends no acknowledgements, so it has no timeout.
+    /// Whether the replica sends acknowledgments. One that used SYNC instead of PSYNC does not, so it never times out.
     pub acknowledges: bool,
-    /// A tool that needs only the snapshot. INFO omits it, because Sentinels never forget a replica.
+    /// Whether this is a tool that wants only the snapshot. INFO omits such tools, because Sentinels would remember
+    /// them as replicas forever.
     pub snapshot_only: bool,
     /// The command set that the replica supports. `None` if it is not Redis or Valkey.
     pub(crate) dialect: Option<Dialect>,
@@ -51,7 +53,7 @@ impl Replica {
         self.state == ReplicaState::Online
     }
 
-    /// Returns its [`replica_label`].
+    /// Returns the replica's address as `ip:port`, the same as [`replica_label`].
     pub fn address(&self) -> String {
         format!("{}:{}", self.ip, self.port)
     }

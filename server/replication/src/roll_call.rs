@@ -10,8 +10,9 @@
 //!  REPLCONF present REPLID,…         ──▶   lists the server as `waiting_replicas` in INFO
 //! ```
 //!
-//! A former peer's address may now belong to another replication group, so the two servers must have a replication ID
-//! in common. A server sends `*` instead of the IDs to its own configured master.
+//! A former peer's address may now belong to another replication group, so an announcement is accepted only if the two
+//! servers have a replication ID in common. When announcing itself to its configured master, a server sends `*` instead
+//! of the IDs, which skips this check.
 
 use crate::link::announce_address;
 use crate::{Replication, SentinelMonitoring};
@@ -36,7 +37,7 @@ impl Replication {
         let run = move || {
             while replication.has_lost_sentinels() {
                 let peers = replication.target.lock().former_peers.clone();
-                // A peer that is down, or does not know the command, is tried again in the next round.
+                // Ignore errors: a peer that is down, or does not support the command, is retried in the next round.
                 for peer in &peers {
                     let _ = replication.report_to(peer);
                 }
@@ -55,7 +56,8 @@ impl Replication {
 
     fn report_to(&self, peer: &Address) -> io::Result<()> {
         let is_own = self.master().is_some_and(|(host, port)| Address::new(host, port) == *peer);
-        // Once loading is done, the replication handshake announces this server instead.
+        // Skip this server's own master once loading is done, because the replication handshake then serves as the
+        // announcement.
         if is_own && !self.data.is_incomplete() {
             return Ok(());
         }

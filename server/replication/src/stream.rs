@@ -7,14 +7,16 @@ use protocol::{Argv, ReplyError};
 use session::{Conn, LargeArguments, SessionFlags};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A large write is still arriving if its next part follows within this time.
+/// How long a partially received write still counts as in progress after its latest part arrives.
 const NEXT_PART_MS: i64 = 200;
-/// The time without progress after which the kernel is asked whether the applying thread is blocked.
+/// How long the thread that applies the stream may go without progress before `is_applying` asks the kernel whether
+/// that thread is blocked.
 const SLOW_MS: i64 = 20;
 
 impl Replication {
-    /// Whether this replica has restarted from its AOF, and is still applying the stream from before it reconnected.
-    /// The AOF does not record which Pub/Sub messages in that range were delivered before the restart.
+    /// Whether this replica has restarted from its AOF and is still applying commands that the master logged before the
+    /// reconnection. Pub/Sub messages in that range may be duplicates, because the AOF does not record which were
+    /// delivered before the restart.
     pub fn is_catching_up_after_start(&self) -> bool {
         self.data.log().end() < self.catches_up_at.load(Relaxed)
     }
@@ -36,7 +38,8 @@ impl Replication {
         self.in_sync.applies_until_ms.store(now_ms + timeout_ms, Relaxed);
     }
 
-    /// Whether this replica is receiving or running a write. A synchronous master waits for that, however long it takes.
+    /// Whether this replica is receiving or executing a write. While it is, a synchronous master keeps waiting for it
+    /// without a timeout.
     /// Returns false while the write is waiting for a lock, such as one held by a slow read.
     pub fn is_applying(&self) -> bool {
         let now_ms = clock::steady_ms();
@@ -57,8 +60,8 @@ impl Replication {
         }
     }
 
-    /// Appends a command of the master to the log, now that it has run, and removes its reply from `out`. `bytes` is the
-    /// command as it was received, without its `large` arguments.
+    /// Appends a command from the master to the write log after it has run, and discards its reply from `out`. `bytes`
+    /// is the command as it was received, without its `large` arguments.
     pub fn applied(
         &self,
         conn: &mut Conn,
@@ -80,7 +83,7 @@ impl Replication {
         self.append_to_log(conn, bytes, large.unwrap_or(&LargeArguments::default()), out);
     }
 
-    /// Handles an empty line, which a replica or the master sends to show that it is alive.
+    /// Handles an empty line, which a replica or the master sends as a keepalive.
     #[cold]
     pub fn handle_empty_line(&self, conn: &mut Conn, bytes: &[u8], out: &mut Vec<u8>) {
         if conn.feed().is_some() {
@@ -105,8 +108,8 @@ impl Replication {
         let (false, Some((master, session))) = (conn.is_closing(), conn.master_link()) else { return };
         debug_assert!(self.is_replica(), "a master applies the stream of another one");
         let has = |flag| session.last_command_has(flag);
-        // The ADMIN flag keeps Valkey's CLUSTER SETSLOT out of the AOF. Redis or Valkey would run it again when loading
-        // the file.
+        // Keep non-write ADMIN commands, such as Valkey's CLUSTER SETSLOT, out of the AOF. Redis or Valkey would run
+        // them again when loading the file.
         let is_stored = has(Flags::WRITE) || !has(Flags::ADMIN) && !has(Flags::NOT_STORED);
         let is_whole = session.multi().is_none();
         if is_whole {

@@ -1,4 +1,5 @@
-//! The master that this node follows, role changes, and whether the dataset makes this node eligible for election.
+//! Tracks which master this node follows, changes the node's role, and determines whether its dataset makes it eligible
+//! for election.
 
 use crate::record::{ADDRESSES_MAX, RestartRecord};
 use crate::recorder::LoadedFiles;
@@ -18,7 +19,7 @@ use threads::{ExclusiveProof, OrderedGuard};
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-/// A master, as its replicas know it.
+/// The address and identity of a master to replicate from.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Master {
     pub host: String,
@@ -35,12 +36,12 @@ impl Master {
         Master { host: host.to_owned(), port, node_id: None, own_node_id: None }
     }
 
-    /// Returns what identifies the master: its node ID in a cluster, and otherwise its address.
+    /// Returns the master's identifier: its node ID in a cluster, and otherwise its address.
     pub fn name(&self) -> String {
         self.node_id.clone().unwrap_or_else(|| format!("{}:{}", self.host, self.port))
     }
 
-    /// Returns the command with which an operator makes a replica accept the dataset of this master.
+    /// Returns the command that an operator must run on a replica to make it accept this master's dataset.
     pub(crate) fn command_to_accept(&self) -> String {
         match &self.node_id {
             Some(id) => format!("CLUSTER REPLICATE {id}"),
@@ -52,14 +53,13 @@ impl Master {
 /// The master to replicate from, and how the dataset relates to it.
 #[derive(Default)]
 pub(crate) struct ReplicationTarget {
-    /// Incremented with every change. Connection attempts for older generations are invalid.
+    /// Incremented whenever the target changes, which invalidates any connection attempt in progress.
     pub generation: u64,
     pub master: Option<Master>,
-    /// The name of the master that this node's dataset is a copy of: either the one that it synced from, or that
-    /// master's successor.
-    /// On a master: its [predecessor](Replication::predecessor).
+    /// On a replica, the name of the master whose dataset this node has a copy of: either the master that it synced
+    /// from, or that master's successor. On a master, the name of its [predecessor](Replication::predecessor).
     pub source: Option<String>,
-    /// When this master forgets which master it replaced, by [`clock::steady_ms`].
+    /// When this master forgets which master it replaced, as a [`clock::steady_ms`] timestamp.
     pub predecessor_until_ms: i64,
     pub promoted_at: u64,
     /// When this node last served as a master. `linked_ms` is when it last heard from a previous master. Both use
@@ -72,23 +72,24 @@ pub(crate) struct ReplicationTarget {
     pub has_kept_files: bool,
     /// The master's address has changed since the link was established.
     pub has_moved: bool,
-    /// When the link broke, everything that had arrived was applied.
+    /// Whether all received data had been applied when the link went down.
     pub was_in_sync: bool,
-    /// [`ElectionEligibility::master_has_shut_down`].
+    /// See [`ElectionEligibility::master_has_shut_down`].
     master_has_shut_down: bool,
     /// This node is a former master that has not accepted another master's data.
     pub was_master: bool,
-    /// [`RestartRecord::peers`].
+    /// This server's past masters and replicas, saved as [`RestartRecord::peers`].
     pub former_peers: Vec<Address>,
+    /// The peers that have not connected since an operator declared this server's dataset authoritative. Saved as
     /// [`RestartRecord::overruled`].
     pub overruled: Vec<Address>,
     pub consent: SyncConsent,
-    /// Why this node could not apply its master's data. A full sync ends this state.
+    /// Why this node could not apply its master's data. Cleared by a successful full sync.
     pub failure: Option<String>,
-    /// The number of such failures in a row, and the time of the last one by [`clock::steady_ms`].
+    /// The number of consecutive failures, and the [`clock::steady_ms`] timestamp of the last one.
     failures: (u32, i64),
-    /// Commands that the master does not allow on the link. They are not sent again, because each refusal is an entry
-    /// in its ACL log.
+    /// Commands that the master has rejected on the replication link. They are not sent again, because each rejection
+    /// adds an entry to the master's ACL log.
     pub denied: Vec<&'static str>,
 }
 
@@ -98,16 +99,16 @@ pub(crate) enum SyncConsent {
     /// Undecided: the two nodes compare their replication histories before each sync.
     #[default]
     Unasked,
-    /// This node has newer data. `replid` identifies the refused master, if that master does not report its replication
-    /// history.
+    /// This node refuses to sync, because it has newer data. `replid` identifies the refused master, if that master
+    /// does not report its replication history.
     Refused { replid: String },
-    /// An operator wants the master's dataset, whatever it is.
+    /// An operator has accepted the master's dataset, even if it is older.
     Given,
 }
 
 impl ReplicationTarget {
-    /// Restores the state from the previous process's record. Former peers are forgotten if the configuration has moved
-    /// this server out of their group.
+    /// Restores the state from the previous process's restart record. Forgets the former peers if the configuration has
+    /// moved this server out of their replication group.
     pub(crate) fn after(last: &RestartRecord, configured: Option<Address>) -> ReplicationTarget {
         let stays = configured.map_or(last.was_master, |master| last.peers.contains(&master));
         let (former_peers, overruled) =
@@ -125,8 +126,8 @@ impl ReplicationTarget {
         self.remember_peer(master.and_then(|master| Address::parse(&master.name())));
     }
 
-    /// Remembers a master or replica of this server. The first entry is never evicted, because a configuration that was
-    /// never rewritten still names it.
+    /// Remembers a master or replica of this server. The first entry is never evicted, because configuration files that
+    /// were never rewritten still point to that server.
     pub(crate) fn remember_peer(&mut self, address: Option<Address>) {
         self.overruled.retain(|overruled| Some(overruled) != address.as_ref());
         self.former_peers.extend(address.filter(|address| !self.former_peers.contains(address)));
@@ -167,9 +168,10 @@ impl ReplicationTarget {
         pause.saturating_sub(Duration::from_millis((clock::steady_ms() - last_ms) as u64))
     }
 
-    /// Sets another master, or none, and forgets what was known about the last one.
+    /// Sets or clears the master, and resets the state that was specific to the previous master.
     fn replace(&mut self, master: Option<Master>) {
-        // A dataset that lacks writes stays incomplete, whichever master this node follows.
+        // Keep the failure when switching masters: a dataset that lacks writes stays incomplete, whichever master this
+        // node follows.
         let failure = self.failure.take().filter(|_| master.is_some());
         let failures = (u32::from(failure.is_some()), self.failures.1);
         let generation = self.generation + 1;
@@ -200,7 +202,7 @@ impl ReplicationTarget {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ElectionEligibility {
     pub provenance: DatasetOrigin,
-    /// The link is up, or everything that had arrived was applied when it broke.
+    /// The link is up, or all received data had been applied when it went down.
     pub was_in_sync: bool,
     /// The link last ended with a clean shutdown of the master.
     pub master_has_shut_down: bool,
@@ -240,9 +242,9 @@ impl Replication {
 
     /// Returns the state of the link for elections.
     pub fn master_link(&self) -> MasterLink {
-        // The state machine of the bus measures time by the stable wall clock.
+        // Convert timestamps to the stable wall clock, which the cluster bus state machine uses.
         let wall_ms = |steady_ms: i64| clock::stable_wall_ms() - (clock::steady_ms() - steady_ms);
-        // A slow command can delay noticing a disconnect, but it does not affect the time of the last received data.
+        // Count downtime from the last received data, because a slow command can delay the detection of a disconnect.
         let last_data_ms = wall_ms(self.master_io_ms.load(Ordering::Relaxed));
         if !self.is_replica() || !self.ever_synced.load(Ordering::Relaxed) {
             MasterLink::Never
@@ -254,9 +256,11 @@ impl Replication {
         }
     }
 
-    /// Returns the master that this node replaced and the offset of the promotion, if this node lost its data within a
-    /// node timeout of that failover. Under Redis, the old master would not have been replaced yet, so this node waits
-    /// until they have compared their data.
+    /// Returns the ID of the master that this node replaced, and the offset at which this node was promoted. Returns
+    /// `None` unless this node lost data within `cluster-node-timeout` of that failover.
+    ///
+    /// Redis would not have failed over so soon, and the old master's data would have survived. To be equally safe,
+    /// this node waits until the two nodes have compared their data.
     pub fn predecessor(&self) -> Option<(String, u64)> {
         let may_lack_data = self.may_lack_data();
         let target = self.target.lock();
@@ -267,21 +271,24 @@ impl Replication {
         (!has_accepted).then_some((id, offset))
     }
 
-    /// Returns why this node could not apply its master's data, until a full sync has succeeded.
+    /// Returns why this node could not apply its master's data. The reason is cleared by a successful full sync.
     pub fn failure(&self) -> Option<String> {
         self.target.lock().failure.clone()
     }
 
-    /// Makes this node a replica of `master`. If that is the master already, only its address changes: a link that is up stays.
-    /// `is_successor`: `master` has replaced this node or its master, so this node's dataset counts as a copy of `master`'s.
+    /// Makes this node a replica of `master`. If this node already follows that master, only the address is updated,
+    /// and an established link stays up.
+    ///
+    /// `is_successor` means that `master` has replaced this node or this node's master, so the local dataset counts as
+    /// a copy of the new master's.
     pub fn follow(&self, exclusive: &mut dyn ExclusiveAccess, master: Master, is_successor: bool) {
         if self.change_address(&master) {
             return;
         }
         let redirect =
             master.node_id.is_none().then(|| protocol::ReplyError::redirect(&master.host, master.port));
-        // Blocked clients get no error, because Sentinels close their connections anyway. Queue workers survive a closed
-        // connection, but exit on the error.
+        // Under Sentinel, unblock clients without an error, because the Sentinels close their connections anyway. Job
+        // queue workers typically reconnect after a disconnect, but exit on the error.
         let is_silent = !self.is_replica() && self.is_monitored();
         self.data.unblock_all(exclusive, redirect.as_ref(), is_silent);
         let proof = exclusive.proof();
@@ -324,8 +331,8 @@ impl Replication {
         target.replace(Some(master));
         self.target_changed.notify_all();
         self.close_link(proof, &target);
-        // The replicas of this node stay connected, because a partial resync may keep the history. A full
-        // resync disconnects them.
+        // Leave this node's own replicas connected, because a partial resync may preserve the replication history. A
+        // full sync disconnects them.
     }
 
     /// Stops this server from announcing itself to its former peers, because an operator has set its role.
@@ -357,7 +364,7 @@ impl Replication {
         true
     }
 
-    /// Closes the connection to the master, and makes sure that none of its commands run any more.
+    /// Closes the connection to the master, and ensures that no further commands from it are executed.
     fn close_link(&self, _: ExclusiveProof<'_>, _target: &OrderedGuard<'_, ReplicationTarget>) {
         let link = self.link.swap(0, Ordering::Relaxed);
         self.unapplied_bytes.store(0, Ordering::Relaxed);
@@ -377,7 +384,8 @@ impl Replication {
         self.count_failover();
         let old_master = target.master.as_ref().map(Master::name);
         target.replace(None);
-        // If the old master is re-elected before this node serves, this node must still be able to replace it later.
+        // Remember the last contact with the old master. If that master is reelected before this node starts serving,
+        // this node must remain eligible to replace it.
         (target.linked_ms, target.promoted_at) = (self.last_linked_ms(), self.data.log().end());
         let settings = self.settings();
         if settings.cluster_enabled && !self.is_link_up() {
@@ -438,7 +446,8 @@ impl Replication {
         }
         let now_ms = clock::steady_ms();
         let silent_ms = now_ms - self.master_io_ms.load(Ordering::Relaxed);
-        // A partitioned master leaves the link open, so the outage is counted from when its ping became overdue.
+        // During a network partition, the link still appears to be up, so count the outage from when the master's PING
+        // became overdue.
         let ping_period_ms = (self.settings().repl_ping_period_seconds as i64 + 1) * 1000;
         let overdue_ms = (silent_ms - ping_period_ms).max(0);
         let down_ms =
@@ -481,8 +490,8 @@ impl Replication {
         self.target_changed.notify_all();
     }
 
-    /// Closes the link, because a command of the master has failed. The command and all later ones stay out of the
-    /// log, so they are not acknowledged, and reach neither the AOF nor other replicas.
+    /// Closes the link after a command from the master fails. That command and all later ones are kept out of the write
+    /// log, so they are not acknowledged, and reach neither the AOF nor sub-replicas.
     pub fn stream_failed(&self, conn: &mut Conn, reason: String) {
         conn.close_asap();
         let mut target = self.target.lock();

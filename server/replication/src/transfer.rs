@@ -41,10 +41,11 @@ impl Replication {
         Ok(TemporaryFile::create(os::temporary_received()).map_err(SnapshotFileError::Open)?)
     }
 
-    /// Makes the file the RDB file of this node, so that a restart does not bring the old dataset back. Returns the
-    /// replaced file: closing it frees its blocks, which can take long.
+    /// Installs the received snapshot as this node's RDB file, so that a restart does not bring back the old dataset.
+    /// Returns an open handle to the replaced file, so that the caller can choose when to close it: freeing its disk
+    /// blocks can be slow.
     ///
-    /// Requires: the file is synced.
+    /// Requires: `file` has been fsynced.
     fn keep_received_file(&self, file: TemporaryFile) -> io::Result<Option<File>> {
         let settings = self.settings();
         let replaced = File::open(&settings.dbfilename).ok();
@@ -62,7 +63,7 @@ impl Replication {
 
 /// A full sync that the master has announced.
 pub(crate) struct FullSync {
-    /// The replication ID and offset of the snapshot. A master that gets SYNC instead of PSYNC does not announce them.
+    /// The snapshot's replication ID and offset. `None` after SYNC, because only the reply to PSYNC includes them.
     pub position: Option<(String, u64)>,
     pub verdict: MasterCheck,
     pub is_balas: bool,
@@ -110,8 +111,8 @@ impl LinkAttempt<'_> {
         }
     }
 
-    /// Validates the snapshot before the old dataset is removed, if it might fail to load. Other servers can send
-    /// versions and types that Balas does not support.
+    /// Validates the snapshot before the old dataset is removed, if the master is not Balas or its data has failed to
+    /// apply before. Redis and Valkey can send RDB versions and types that Balas does not support.
     fn check_file(&self, path: &Path, sync: &FullSync) -> io::Result<()> {
         let replication = self.replication;
         if replication.data.keyspace().is_empty() || sync.is_balas && replication.failure().is_none() {
@@ -121,7 +122,8 @@ impl LinkAttempt<'_> {
         self.check_keys(sync, keys > 0)
     }
 
-    /// Records that a snapshot cannot be loaded, unless reading the input failed. `source` is included in the message.
+    /// Builds the error for a snapshot that failed to load, with `source` included in the message. Also records a
+    /// replication failure, unless the cause was an error reading the input.
     fn unloadable(&self, error: &LoadError, source: &str) -> io::Error {
         let text = format!("Failed trying to load the MASTER synchronization DB{source}: {error}");
         if !error.is_input_error()
@@ -149,7 +151,8 @@ impl LinkAttempt<'_> {
         Ok(())
     }
 
-    /// Reads the header of the snapshot. `destination` is for the log.
+    /// Reads the transfer header, which contains either the snapshot's length or its EOF marker. `destination` is used
+    /// only in log messages.
     fn payload_end(&self, wire: &mut Peer<'_>, destination: &str) -> io::Result<PayloadEnd> {
         let head = wire.line()?;
         if let Some(error) = head.strip_prefix('-') {
@@ -190,9 +193,9 @@ impl LinkAttempt<'_> {
 
     /// Replaces the dataset with the snapshot in a file, and the replication history with the master's.
     ///
-    /// A small snapshot is loaded with exclusive access, so clients never get a LOADING error. In Redis,
-    /// clients do not get one either, because it serves them only after each
-    /// `loading-process-events-interval-bytes`. The old dataset must be small, too, because it is not freed first.
+    /// A small snapshot is loaded with exclusive access, so clients wait instead of getting a LOADING error. This
+    /// matches Redis, which serves no clients until it has loaded `loading-process-events-interval-bytes`. The old
+    /// dataset must be small too, because this path does not wait for its memory to be freed.
     fn load(&self, file: TemporaryFile, sync: &FullSync) -> io::Result<()> {
         let replication = self.replication;
         let settings = replication.settings();
@@ -213,11 +216,11 @@ impl LinkAttempt<'_> {
                 self.keep_own_indexes(sync);
                 self.take_over_history(&mut exclusive, sync, loaded);
             }
-            // A partly loaded dataset is removed.
+            // Discard the partially loaded dataset.
             Err(_) => replication.data.empty(&sole),
         }
         replication.data.loading().end_alone(exclusive.proof(), sole);
-        // After a failure, the AOF keeps the old dataset.
+        // Resume the AOF only on success, so that it still contains the old dataset after a failure.
         if !replication.data.is_incomplete() {
             replication.disk.aof().resume(exclusive.proof());
         }
@@ -238,7 +241,8 @@ impl LinkAttempt<'_> {
         let saves = self.replication.disk.saves();
         let settings = self.replication.settings();
         let own = saves.dialect().get(&settings);
-        // A node that started without a file has already adopted its master's dialect.
+        // A node that started without data files has already adopted its master's dialect, so it needs no special case
+        // here.
         let is_foreign = loaded.producer != own
             || !own.reads(loaded.written_in) && !persistence::Dialect::Redis72.reads(own);
         if is_foreign && Path::new(&settings.dbfilename).exists() {
@@ -250,8 +254,8 @@ impl LinkAttempt<'_> {
         }
     }
 
-    /// Records that the dataset is about to be removed. Until another one is loaded, commands fail with LOADING, and this
-    /// node has no AOF and no offset, and cannot be elected.
+    /// Prepares to discard the dataset. Until a new one is loaded, commands fail with LOADING, the AOF is off, and this
+    /// node has no replication offset and cannot be elected.
     fn give_up_dataset(&self, exclusive: &mut Exclusive<'_>) -> SoleAccess<'_> {
         let replication = self.replication;
         let data = &replication.data;
@@ -268,7 +272,8 @@ impl LinkAttempt<'_> {
         sole
     }
 
-    /// Removes keys, indexes and functions. With `waits`, returns when their memory is free, so a full sync does not need room for two datasets.
+    /// Removes all keys, indexes and functions. If `waits` is true, blocks until their memory is freed, so that a full
+    /// sync does not need room for two datasets.
     fn free_dataset(&self, sole: &SoleAccess<'_>, waits: bool) {
         let data = &self.replication.data;
         data.empty(sole);
@@ -278,8 +283,9 @@ impl LinkAttempt<'_> {
         }
     }
 
-    /// Loads the snapshot into a second keyspace and swaps it with the dataset. If the dataset has the same
-    /// history, clients can read it meanwhile. Returns bytes of the stream that were read after the snapshot.
+    /// Loads the snapshot into a second keyspace, then swaps that with the current one. Clients can keep reading the
+    /// old dataset during the load if it has the same replication ID as the snapshot. Returns any bytes of the
+    /// replication stream that were read past the snapshot.
     fn load_stream(
         &self,
         wire: &mut Peer<'_>,
@@ -396,7 +402,7 @@ fn read_staged(
 ) -> io::Result<(StagedDataset, RdbMetadata, Vec<u8>)> {
     let len = match payload_end {
         PayloadEnd::Length(len) => *len,
-        // The master sends nothing after the marker before this node has acknowledged the snapshot.
+        // No read limit is needed: the master sends nothing after the marker until this node acknowledges the snapshot.
         PayloadEnd::Marker(_) => u64::MAX,
     };
     let failed = |error: &str| {
@@ -421,7 +427,8 @@ fn read_staged(
     Ok((staged, loaded, leftover))
 }
 
-/// Releases replies that wait for offsets of the old history, because a new one begins at `offset`.
+/// Releases the client replies that are waiting on offsets in the old replication history. Called when a new history
+/// begins at `offset`.
 pub(crate) fn forget_offsets(exclusive: &mut Exclusive<'_>, offset: u64) {
     for (_, conn) in exclusive.threads.iter_mut().flat_map(|state| state.iter_mut()) {
         conn.forget_offsets(offset);

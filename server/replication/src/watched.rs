@@ -14,7 +14,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use threads::ExclusiveProof;
 
-/// How long a handover may take to begin, or may be without its replica or any Sentinel, before it is abandoned.
+/// The timeout for each step of a handover (a coordinated failover before shutdown). The handover is abandoned if it
+/// does not begin within this time, or loses its replica or all Sentinels for this long.
 const HANDOVER_STEP_MS: i64 = 2000;
 const HANDOVER_POLL: Duration = Duration::from_millis(5);
 
@@ -38,17 +39,17 @@ impl Replication {
         self.watched.as_ref().map(|watch| SentinelMonitoring { replication: self, watch })
     }
 
-    /// Returns the restart rules of the Sentinels that watch this server.
+    /// Returns the rules that the Sentinels have set for how this server behaves after a restart.
     pub(crate) fn restart_rules(&self) -> Option<RestartRules> {
         self.watched.as_ref()?.lock().restart_rules()
     }
 
-    /// Whether this server is a master whose role no Sentinels have confirmed.
+    /// Whether this server is a master whose role has not been confirmed by the Sentinels.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.watched.as_ref().is_some_and(|watch| watch.lock().is_unconfirmed())
     }
 
-    /// Whether Sentinels of any kind monitor this server.
+    /// Whether any Sentinel (Balas, Redis or Valkey) monitors this server.
     pub(crate) fn is_monitored(&self) -> bool {
         let watch = self.watched.as_ref().map(Mutex::lock);
         watch.is_some_and(|watch| watch.has_links() || watch.restart_rules().is_some())
@@ -83,8 +84,8 @@ impl SentinelMonitoring<'_> {
 
     /// Records whether the client that chooses this server's next master is a Sentinel logged in as the default user.
     ///
-    /// A Sentinel uses one password for all servers. In that case, `requirepass` is also valid on the next master, and
-    /// sending it there reveals nothing new to the Sentinel.
+    /// If so, `requirepass` is also valid on the next master, because a Sentinel uses one password for all servers.
+    /// Sending the password to a server of the Sentinel's choice is safe, because the Sentinel already knows it.
     pub fn note_login(&self, session: &Session) {
         let is_shared = session.is(SessionFlags::SENTINEL) && session.user_name() == b"default";
         self.replication.shares_password.store(is_shared, Relaxed);
@@ -95,7 +96,7 @@ impl SentinelMonitoring<'_> {
         self.change(SentinelWatch::role_was_set);
     }
 
-    /// Whether Sentinels can let a replica take over from this server.
+    /// Whether the Sentinels can perform a coordinated failover from this server to one of its replicas.
     pub fn can_hand_over(&self, acl: &Acl) -> bool {
         let replication = self.replication;
         self.is_watched()
@@ -110,7 +111,8 @@ impl SentinelMonitoring<'_> {
         let replication = self.replication;
         let mut until_ms = clock::steady_ms() + HANDOVER_STEP_MS;
         let is_done = || replication.is_replica() && self.watch.lock().has_successor();
-        // A running handover continues without replicas, because a master disconnects them when it changes its role.
+        // Once the handover has begun, keep waiting even if no replicas are connected: a master disconnects them when
+        // its role changes.
         let is_possible =
             || replication.has_replicas() || replication.failover.is_under_way() || replication.is_replica();
         let has_new_master = || !matches!(replication.link_state(), LinkState::Down | LinkState::Connecting);
@@ -124,8 +126,8 @@ impl SentinelMonitoring<'_> {
             std::thread::sleep(HANDOVER_POLL);
         }
         self.set_leaving(false);
-        // Keep running briefly, so that the successor meets `min-replicas-to-write` until the Sentinels have
-        // reconfigured the other replicas.
+        // Stay connected as a replica for a short time, so that the new master meets `min-replicas-to-write` until the
+        // Sentinels have reconfigured the other replicas.
         let until_ms = deadline_ms.min(clock::steady_ms() + HANDOVER_STEP_MS);
         while is_needed && is_done() && has_new_master() && clock::steady_ms() < until_ms && !is_aborted() {
             std::thread::sleep(HANDOVER_POLL);
@@ -152,7 +154,7 @@ impl SentinelMonitoring<'_> {
 
     /// Handles a Sentinel connection that has closed, or is about to be closed.
     pub(crate) fn link_ended(&self, conn: &Conn) {
-        // Fails only for a socket that is closed.
+        // Ignore errors: this fails only if the socket is already closed.
         let _ = conn.socket().reset_on_close();
         let end = if self.replication.is_replica() { CloseKind::Broken } else { conn.end() };
         if let Some(link) = conn.session().endpoints() {
@@ -177,8 +179,8 @@ impl SentinelMonitoring<'_> {
         self.server_waits(&address);
     }
 
-    /// Records that the server at `address` belongs to the group, but is not replicating from this one yet. Returns
-    /// whether it was newly added.
+    /// Records that the server at `address` belongs to the replication group, but is not replicating from this server
+    /// yet. Returns whether the address was newly added.
     pub fn server_waits(&self, address: &str) -> bool {
         Address::parse(address)
             .is_some_and(|address| self.watch.lock().server_waits(clock::steady_ms(), address))
@@ -197,7 +199,7 @@ impl SentinelMonitoring<'_> {
         self.replication.data.holds().has(HoldOwner::Sentinels)
     }
 
-    /// Returns why writes are being held, if they are.
+    /// Returns why writes are paused after a restart, or `None` if they are not.
     pub fn restart_wait(&self) -> Option<RestartWait> {
         self.watch.lock().restart_wait(clock::steady_ms())
     }
@@ -216,8 +218,8 @@ impl SentinelMonitoring<'_> {
         let mut watch_state = self.watch.lock().state(clock::steady_ms(), saved);
         let replication = self.replication;
         let settings = replication.settings();
-        // A successor without replicas loses its writes if it also fails. With `appendfsync always`, it is better to
-        // wait for this server, which may restart soon.
+        // With `appendfsync always`, disallow a fast failover that would leave the new master without replicas, because
+        // its writes would be lost if it failed too. It is safer to wait for this server, which may restart soon.
         let would_be_alone = !replication.is_replica() && replication.replica_count() < 2;
         watch_state.allows_fast_failover &=
             self.can_become_replica(acl) && !(settings.syncs_each_write() && would_be_alone);

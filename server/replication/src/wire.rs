@@ -26,7 +26,8 @@ impl TimeoutPolicy for LinkAttempt<'_> {
 impl LinkAttempt<'_> {
     /// Connects to the master. Fails immediately if the master changes.
     ///
-    /// A DNS lookup cannot be interrupted, so another thread connects. If the master changes, that thread is abandoned.
+    /// A DNS lookup cannot be interrupted, so the connection is made on a helper thread, which is abandoned if the
+    /// master changes.
     pub(crate) fn connect(&self) -> io::Result<Peer<'_>> {
         let result = Arc::new(Mutex::new(None));
         let replication = self.replication.clone();
@@ -53,8 +54,8 @@ impl LinkAttempt<'_> {
     }
 }
 
-/// Runs `load`, and sends empty lines to the master meanwhile. The master's timeout begins when its socket has accepted
-/// the snapshot, which can be long before this node has loaded it.
+/// Runs `load` while sending keepalives to the master. They are needed because the master's timeout starts as soon as
+/// it has written the whole snapshot to its socket, which can be long before this node finishes loading.
 pub(crate) fn keeping_alive<T>(
     wire: &mut Peer<'_>,
     load: impl FnOnce(&mut Peer<'_>) -> io::Result<T>,

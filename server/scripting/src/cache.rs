@@ -1,4 +1,5 @@
-//! The script cache: scripts by SHA1, shared by all threads. Each thread compiles them for itself.
+//! The script cache, which maps SHA1 digests to script sources and is shared by all threads. Each thread compiles its
+//! own copy of a script.
 
 use crate::flags::{self, ScriptFlags};
 use crate::{KeyReach, names_search_command};
@@ -17,7 +18,7 @@ const EVICTABLE_MAX: usize = 500;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Sha([u8; 40]);
 
-/// Hashes 16 of the digits, which are random enough.
+/// Hashes only the first 16 hex digits, which provide enough entropy.
 impl Hash for Sha {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let (first, _) = self.0.split_first_chunk::<16>().expect("40 digits");
@@ -54,7 +55,7 @@ pub struct Script {
     pub flags: ScriptFlags,
     /// The length of the shebang line, or 0 if there is none.
     pub head_len: usize,
-    /// See [`names_search_command`].
+    /// Whether the script may call a search command. See [`names_search_command`].
     pub may_search: bool,
     /// The keys that the script can access. Set when it is first compiled.
     pub(crate) reach: OnceLock<KeyReach>,
@@ -97,7 +98,7 @@ pub enum Retention {
 #[derive(Default)]
 pub struct ScriptCache {
     entries: RwLock<Entries>,
-    /// Counts the uses of evictable scripts.
+    /// The logical clock for LRU eviction. It advances when an evictable script is used.
     uses: AtomicU64,
     /// Incremented by each flush. Threads then drop the scripts they have compiled.
     epoch: AtomicU64,
@@ -127,7 +128,7 @@ impl ScriptCache {
         script.last_use.store(self.uses.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
-    /// Returns a script without counting a use.
+    /// Returns a script without marking it as recently used.
     pub fn peek(&self, sha: &Sha) -> Option<Arc<Script>> {
         self.entries.read().by_sha.get(sha).cloned()
     }
@@ -195,7 +196,7 @@ impl ScriptCache {
         self.len() == 0
     }
 
-    /// Returns the memory that the scripts take.
+    /// Returns the memory used by the cached scripts, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }

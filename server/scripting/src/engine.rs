@@ -69,32 +69,32 @@ pub enum CallResult {
     Abort,
 }
 
-/// The functions of the server that an interpreter can call for a script.
+/// The server operations that the interpreter can invoke on behalf of a script.
 pub trait Host {
     fn call(&mut self, argv: Argv<'_>) -> CallResult;
     /// Returns the reply of the last command.
     fn reply(&self) -> &[u8];
     fn forget_reply(&mut self);
-    /// Called at least about once per millisecond while a script runs.
+    /// Lets the host abort a running script. Called roughly once per millisecond, or more often.
     fn tick(&mut self) -> TickResult;
     /// Serves other clients if the script is slow. Called instead of `tick` while a finished script's garbage is
     /// collected.
     fn serve_others(&mut self);
-    /// Returns where to write the script's own reply.
+    /// Returns the writer for the script's reply to its client.
     fn writer(&mut self) -> Reply<'_>;
-    /// Whether the client's output limit allows `bytes` more in the script's reply.
+    /// Whether the script's reply can grow by `bytes` without exceeding the client's output buffer limit.
     fn has_room_for(&mut self, bytes: usize) -> bool;
-    /// redis.setresp: sets the protocol version of replies to the script.
+    /// `redis.setresp`: sets the protocol version of the command replies that the script receives.
     fn set_resp(&mut self, resp: Resp);
     fn resp(&self) -> Resp;
     /// `redis.set_repl`: selects whether subsequent writes go to the AOF and to replicas.
     fn set_propagated(&mut self, aof: bool, replicas: bool);
-    /// Counts a run whose reply contains errors. `uncounted` are the errors that the script created itself,
-    /// which the statistics do not include yet.
+    /// Updates the error statistics for a run whose reply contains errors. `uncounted` lists the errors that the script
+    /// created itself, which have not been counted yet.
     fn count_errors(&mut self, uncounted: Vec<ReplyError>);
     /// Returns the debugging session, if the script is being debugged.
     fn debugger(&mut self) -> Option<&mut Debugger>;
-    /// redis.acl_check_cmd. Returns `None` if there is no such command.
+    /// `redis.acl_check_cmd`: returns whether the user may run the command, or `None` if there is no such command.
     fn may_call(&mut self, argv: Argv<'_>) -> Option<bool>;
 }
 

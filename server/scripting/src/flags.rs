@@ -1,4 +1,4 @@
-//! The first line of a script or library, such as `#!lua flags=no-writes,allow-stale`.
+//! Parses the shebang line of a script or library, such as `#!lua flags=no-writes,allow-stale`.
 
 use protocol::request::split_quoted;
 
@@ -64,7 +64,7 @@ pub fn flags_of_script(body: &[u8]) -> Result<(ScriptFlags, usize), Vec<u8>> {
 pub(crate) struct LibraryHead<'a> {
     pub engine: Vec<u8>,
     pub name: Vec<u8>,
-    /// The code after the first line, beginning with its line feed.
+    /// The code after the shebang, starting with the line feed that ends the shebang line.
     pub code: &'a [u8],
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn of_library(body: &[u8]) -> Result<LibraryHead<'_>, Vec<u8>> {
     Ok(LibraryHead { engine, name, code: &body[len..] })
 }
 
-/// Checks whether a library or function may have this name. Redis has the same error for both.
+/// Validates a library or function name. As in Redis, the error mentions library names in both cases.
 pub(crate) fn check_name(name: &[u8]) -> Result<(), &'static str> {
     const INVALID: &str = "Library names can only contain letters, numbers, or underscores(_) \
                            and must be at least one character long";

@@ -12,7 +12,7 @@ use threads::SoleAccess;
 /// The time limit for running a library's code in a client's FUNCTION LOAD.
 pub const LIBRARY_LOAD_TIMEOUT_MS: u64 = 500;
 
-/// A function as a library has registered it.
+/// The metadata of a function that a library has registered.
 #[derive(Clone, Debug)]
 pub struct FunctionSpec {
     pub name: Vec<u8>,
@@ -22,16 +22,16 @@ pub struct FunctionSpec {
 }
 
 pub struct Library {
-    /// Never reused, because threads cache compiled functions under this ID.
+    /// A unique ID. It is never reused, because threads cache compiled functions under it.
     pub id: u64,
     pub name: Vec<u8>,
-    /// The code including its first line.
+    /// The full source, including the shebang line.
     pub body: Box<[u8]>,
     pub functions: Vec<FunctionSpec>,
-    /// Whether the functions can keep state between calls. That state lives in one thread's interpreter, so only the
-    /// first thread runs them.
+    /// Whether the functions can keep state between calls. Such state lives in one thread's interpreter, so these
+    /// functions always run on the first I/O thread.
     pub keeps_state: bool,
-    /// See [`names_search_command`].
+    /// Whether the functions may call a search command. See [`names_search_command`].
     pub may_search: bool,
 }
 
@@ -48,11 +48,11 @@ impl Library {
     }
 }
 
-/// A set of libraries. The names of libraries are unique in it, and so are those of functions.
+/// A set of libraries. Library names and function names are each unique within the set.
 #[derive(Clone, Default)]
 pub struct LibrarySet {
     libraries: BTreeMap<Vec<u8>, Arc<Library>>,
-    /// By name in lower case: the library, and the index of the function in it.
+    /// Maps a lowercase function name to its library and its index in that library.
     functions: HashMap<Vec<u8>, (Arc<Library>, usize)>,
 }
 
@@ -86,7 +86,7 @@ impl LibrarySet {
         Ok(())
     }
 
-    /// Adds a library. With `replace`, it may take the place of one with the same name.
+    /// Adds a library. Fails if one with the same name exists, unless `replace` is true.
     pub fn add(&mut self, library: Arc<Library>, replace: bool) -> Result<(), Vec<u8>> {
         if !replace && self.libraries.contains_key(&library.name) {
             return Err([b"Library '", &library.name[..], b"' already exists"].concat());
@@ -162,8 +162,7 @@ impl Libraries {
 }
 
 impl Scripts {
-    /// Runs a library's code and adds the library to `set`. Returns its name. `timeout_ms` limits the time
-    /// for the code.
+    /// Runs a library's code for at most `timeout_ms`, and adds the library to `set`. Returns the library's name.
     pub fn load_library(
         &self,
         set: &mut LibrarySet,

@@ -15,7 +15,7 @@ impl Address {
         Address { host: host.into(), port }
     }
 
-    /// Reads a well-formed `host:port`. The brackets around an IPv6 address are optional.
+    /// Parses and validates `host:port`. The brackets around an IPv6 address are optional.
     pub fn parse(text: &str) -> Option<Address> {
         let (host, port) = text.rsplit_once(':')?;
         let address = Address::new(host.trim_matches(['[', ']']), port.parse().ok()?);
@@ -32,14 +32,14 @@ impl Address {
         self.host.parse::<IpAddr>().is_err()
     }
 
-    /// Returns whether the host has the length and the characters of an IP address or a host name.
+    /// Returns whether the host's length and characters are valid for an IP address or a host name.
     pub fn is_well_formed(&self) -> bool {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '%');
         (1..=255).contains(&self.host.len()) && self.host.chars().all(is_allowed)
     }
 }
 
-/// `host:port`, with brackets around an IPv6 address. This is also the name of a replica.
+/// Formats as `host:port`, with brackets around an IPv6 address. Sentinel also uses this string as a replica's name.
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {

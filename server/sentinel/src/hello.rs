@@ -1,4 +1,4 @@
-//! The messages with which Sentinels find each other and announce the current master.
+//! Hello messages, which Sentinels use to discover each other and announce the current master.
 
 use crate::address::Address;
 use crate::settings::{Epoch, SentinelId, is_sentinel_id};
@@ -19,7 +19,7 @@ pub struct Hello {
 impl Hello {
     pub const CHANNEL: &str = "__sentinel__:hello";
 
-    /// Returns `None` if the text does not have this format.
+    /// Parses a hello message. Returns `None` if it is malformed.
     pub fn parse(text: &str) -> Option<Hello> {
         let parts: Vec<&str> = text.split(',').collect();
         let [host, port, id, current_epoch, name, master_host, master_port, config_epoch] = parts[..] else {

@@ -1,7 +1,8 @@
 //! Host names and their IP addresses.
 //!
-//! An instance can be known by several names and by its IP address, for example if `sentinel monitor` contains a name and a
-//! replica reports another name of its master. The caller of the state machine resolves the names.
+//! An instance can be known by its IP address and by several names. For example, `sentinel monitor` may use one name
+//! for a master while a replica reports another. This module only caches lookups; the state machine's caller performs
+//! them.
 
 use crate::address::Address;
 use std::collections::HashMap;
@@ -17,7 +18,7 @@ pub struct Hosts {
 
 #[derive(Clone, Debug)]
 struct ResolvedName {
-    /// Never empty. Connections go to the first one.
+    /// The addresses that the name resolves to. Never empty. Connections use the first address.
     ips: Vec<IpAddr>,
     /// The first IP address, as text.
     shown: String,
@@ -35,8 +36,9 @@ impl Hosts {
         let old = self.names.get(name).map(|old| old.ips[0]);
         match ips.iter().position(|ip| Some(*ip) == old) {
             Some(at) => ips.swap(0, at),
-            // The name may have moved to an address that another host used, and that host's name may no longer resolve.
-            // Drop such names. If one is just an alias of this host, its next lookup restores it.
+            // This name now resolves to a different address, which may have belonged to another host whose name no
+            // longer resolves. Drop other names cached with that address, so that the two hosts are not confused. A
+            // name that is just an alias of this host is restored by its next lookup.
             None if old.is_some() => self.names.retain(|_, other| !ips.contains(&other.ips[0])),
             None => {}
         }
@@ -50,7 +52,7 @@ impl Hosts {
         self.names.retain(|name, _| is_used(name));
     }
 
-    /// Returns how a host is named in replies, events and messages to other instances.
+    /// Returns the name or IP address to use for a host in replies, events and messages to other instances.
     pub fn shown<'a>(&'a self, host: &'a str) -> &'a str {
         self.names.get(host).filter(|_| !self.shows_names).map_or(host, |resolved| &resolved.shown)
     }

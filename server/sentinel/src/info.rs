@@ -19,7 +19,7 @@ impl Role {
     }
 }
 
-/// What a server says about itself in its reply to INFO.
+/// A server's parsed INFO reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Info {
     pub run_id: Option<String>,
@@ -28,7 +28,7 @@ pub struct Info {
     pub is_loading: bool,
     pub is_cluster_node: bool,
     pub has_keys: bool,
-    /// The replication ID, and the offset in its history.
+    /// The current replication ID. `offset` is the replication offset under that ID.
     pub replid: Option<String>,
     pub offset: u64,
     /// The previous replication ID. `previous_offset` is the offset at which it changed.
@@ -46,7 +46,7 @@ pub struct Info {
     pub master_link_down_ms: i64,
     pub replica_priority: Option<i64>,
     pub replica_offset: Option<u64>,
-    /// `replica_announced`: SENTINEL REPLICAS lists this replica.
+    /// `replica_announced`: whether SENTINEL REPLICAS should list this replica.
     pub replica_announced: Option<bool>,
     /// `master_lost_data`: a Balas replica refuses to sync, because its master lost data in a restart.
     pub master_lost_data: bool,
@@ -77,7 +77,8 @@ impl Info {
                 "master_replid" => info.replid = Some(value.to_owned()),
                 "master_repl_offset" => info.offset = value.parse().unwrap_or_default(),
                 "master_replid2" => info.previous_replid = Some(value.to_owned()),
-                // The value is the first offset under the current replication ID.
+                // Subtract 1, because INFO reports the first offset under the current replication ID, not the last
+                // under the previous ID.
                 "second_repl_offset" => {
                     info.previous_offset = value.parse().unwrap_or(0u64).saturating_sub(1)
                 }
@@ -110,7 +111,7 @@ fn ms_of(seconds: &str) -> i64 {
     seconds.parse::<i64>().unwrap_or(0).saturating_mul(1000)
 }
 
-/// Returns whether a field is `name` with a number, such as `slave0` or `db9`.
+/// Returns whether `field` is `name` followed by a number, such as `slave0` or `db9`.
 fn is_numbered(field: &str, name: &str) -> bool {
     field.strip_prefix(name).is_some_and(|number| number.starts_with(|c: char| c.is_ascii_digit()))
 }

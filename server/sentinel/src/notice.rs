@@ -1,8 +1,8 @@
 //! The Balas extensions to the protocol between a Sentinel and a monitored server.
 //!
-//! The Sentinel publishes a [`Notice`] on the hello channel, because every Sentinel's ACL user has that permission.
-//! Instead of delivering it to subscribers, the server replies with its [`WatchState`]. Only servers that report a
-//! watch state in INFO get notices.
+//! The Sentinel sends a [`Notice`] by publishing it on the hello channel, which every Sentinel's ACL user is already
+//! allowed to do. Instead of delivering the notice to subscribers, the server replies with its [`WatchState`]. Only
+//! servers that report a watch state in INFO get notices.
 //!
 //! Both messages are lists of `name=value` pairs. Unknown names are ignored, for forward compatibility.
 
@@ -14,7 +14,7 @@ use std::str::FromStr;
 /// The role that a Sentinel assigns to a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RoleVerdict {
-    /// The server is the master, and this Sentinel takes no part in an election that could replace it.
+    /// The server is the master, and this Sentinel is not involved in any election that could replace the server.
     Master,
     /// The server is the master, but may be about to be replaced.
     Wait,
@@ -34,14 +34,15 @@ pub struct Notice {
     pub sentinels: usize,
     /// The number of votes that a failover needs.
     pub votes_needed: usize,
-    /// After a restart, the server must hold writes until its role is confirmed.
+    /// Whether the server must delay writes after a restart, until Sentinels confirm its role.
     pub wants_hold: bool,
-    /// A replica can be promoted, so replicas must keep their data if the master loses its own.
+    /// Whether replicas must keep their data instead of syncing from a master that has lost data. Set if any replica
+    /// can be promoted.
     pub wants_data_kept: bool,
     /// The peak number of replicas that the Sentinel has seen, or 0 if none can be promoted.
     pub replicas: usize,
     pub down_after_ms: i64,
-    /// A server that may have the newest data is still loading, so the other servers restart their timeouts.
+    /// Whether a server that may have the newest data is still loading. If so, the recipient restarts its timeouts.
     pub awaits_loading: bool,
     /// The endpoints of the Sentinel's Pub/Sub connection to the master, as the Sentinel sees them.
     pub link: Option<EndpointsDigest>,
@@ -50,7 +51,7 @@ pub struct Notice {
 impl Notice {
     const PREFIX: &str = "balas-notice ";
 
-    /// Returns `None` if the text is not a notice.
+    /// Parses a notice. Returns `None` if the text is not a valid notice.
     pub fn parse(text: &str) -> Option<Notice> {
         let fields = Fields(text.strip_prefix(Self::PREFIX)?);
         Some(Notice {
@@ -83,12 +84,12 @@ impl fmt::Display for Notice {
     }
 }
 
-/// What a master knows about its role.
+/// Whether a server's master role has been confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RoleState {
     /// Too few Sentinels have confirmed the role.
     Unconfirmed,
-    /// A majority of the Sentinels names another master.
+    /// A majority of the Sentinels reports a different server as the master.
     Replaced,
     /// Sentinels have confirmed the role, REPLICAOF has set it, or the wait has timed out.
     Settled,
@@ -107,7 +108,7 @@ pub struct WatchState {
     pub role: RoleState,
     /// The server has held back all writes since startup.
     pub is_holding: bool,
-    /// The files of this master, or former master, may be older than its last writes.
+    /// The RDB or AOF that this master (or former master) loaded may be missing its last writes.
     pub may_lack_data: bool,
     /// `may_lack_data` is set, and the files contained no keys.
     pub started_empty: bool,
@@ -117,18 +118,19 @@ pub struct WatchState {
     pub is_planned_start: bool,
     /// This replica is a former master that has not accepted another master's data.
     pub was_master: bool,
-    /// The number of replicas that this master is waiting for. A Sentinel that knows fewer must not confirm it, because
-    /// an unknown replica may have replaced it.
+    /// The number of replicas that this master is waiting for. A Sentinel that knows of fewer replicas must not confirm
+    /// the master's role, because one of the unknown replicas may have been promoted.
     pub awaited_replicas: usize,
-    /// The server will hold writes after a restart, and is able to become a replica. This is reported only together
-    /// with `link`, because a Sentinel that sends no `link` would treat a mere refused connection as a crash.
+    /// Whether the server may be replaced before `down-after-milliseconds`: it will delay writes after a restart, and
+    /// is able to become a replica. This is reported only together with `link`, because a Sentinel that sends no `link`
+    /// would treat a mere refused connection as a crash.
     pub allows_fast_failover: bool,
-    /// The server is a master that is about to shut down, and asks for a successor.
+    /// The server is a master that is about to shut down, and requests a coordinated failover.
     pub is_leaving: bool,
     /// The replication offset.
     pub offset: u64,
-    /// How long ago this replica's stream ended, if it ended on a command boundary. A lagging replica's stream ends at
-    /// an arbitrary byte.
+    /// How long ago this replica's replication stream ended. Set only if the stream ended on a command boundary, which
+    /// suggests that the replica was caught up: a lagging replica's stream ends at an arbitrary byte.
     pub stream_ended_ms: Option<i64>,
     /// In the reply to a notice: the server's view of the Sentinel's Pub/Sub connection, if closing that connection may
     /// trigger a fast failover.
@@ -138,7 +140,7 @@ pub struct WatchState {
 impl WatchState {
     pub const FIELD: &str = "sentinel_watch";
 
-    /// Returns `None` if the text does not have this format.
+    /// Parses a watch state. Returns `None` if it is malformed.
     pub fn parse(text: &str) -> Option<WatchState> {
         let fields = Fields(text);
         Some(WatchState {
@@ -158,7 +160,8 @@ impl WatchState {
         })
     }
 
-    /// Returns the state to report to one Sentinel. `link` is its direct connection to this server, if it has one.
+    /// Returns the state to report to one Sentinel. `link` identifies that Sentinel's direct connection to this server,
+    /// if any.
     pub fn for_sentinel(self, link: Option<EndpointsDigest>) -> WatchState {
         let link = link.filter(|_| self.allows_fast_failover);
         WatchState { allows_fast_failover: link.is_some(), link, ..self }
@@ -194,7 +197,7 @@ fn name_of<T: PartialEq>(value: T, names: &[(T, &'static str)]) -> &'static str 
     names.iter().find(|(other, _)| *other == value).map_or("", |(_, name)| name)
 }
 
-/// A text of the form `name=value,name=value`.
+/// A string of the form `name=value,name=value`, with lookup by name.
 #[derive(Clone, Copy)]
 pub(crate) struct Fields<'a>(pub &'a str);
 

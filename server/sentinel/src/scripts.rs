@@ -1,4 +1,4 @@
-//! The queue of the scripts that the state machine wants to run ([`Action::RunScript`](crate::Action::RunScript)).
+//! Schedules the user scripts requested by the state machine ([`Action::RunScript`](crate::Action::RunScript)).
 //!
 //! ```text
 //!              Start                          exit code 0 or from 2 on, or the tenth attempt
@@ -7,7 +7,7 @@
 //!       └─────────────────┘
 //! ```
 //!
-//! A script that runs for more than a minute is killed, and so ends by a signal.
+//! A script that runs for more than a minute is killed, and then retried like any other script terminated by a signal.
 
 use crate::timing::Timing;
 use std::collections::VecDeque;
@@ -20,7 +20,7 @@ const MAX_ATTEMPTS: u32 = 10;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ScriptId(u64);
 
-/// How a script has ended.
+/// A script's exit status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ScriptExit {
     Code(i32),
@@ -91,7 +91,7 @@ impl ScriptQueue {
         }
     }
 
-    /// Starts scripts that are due, and kills those that run for too long. Call it at each tick.
+    /// Starts scripts that are due, and kills those that have timed out. Must be called on every tick.
     pub fn tick(&mut self, now_ms: i64, timing: &Timing, out: &mut Vec<ScriptAction>) {
         let mut running = self.running();
         for job in &mut self.jobs {

@@ -3,7 +3,7 @@
 use crate::address::Address;
 use std::collections::BTreeMap;
 
-/// The number of an election, or of the configuration that its winner created.
+/// An increasing counter that identifies an election, and versions the configuration produced by its winner.
 pub type Epoch = u64;
 
 /// The ID of a Sentinel: 40 hexadecimal digits.
@@ -14,10 +14,10 @@ pub(crate) fn is_sentinel_id(text: &str) -> bool {
     (1..=255).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic())
 }
 
-/// Everything that survives a restart.
+/// A Sentinel's persistent state and settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Conf {
-    /// `None` before the first start.
+    /// This Sentinel's ID, or `None` until one is generated at the first startup.
     pub my_id: Option<SentinelId>,
     pub current_epoch: Epoch,
     pub options: GlobalOptions,
@@ -63,7 +63,8 @@ pub struct MasterConf {
     pub options: MasterOptions,
     /// The epoch in which the current master was elected.
     pub config_epoch: Epoch,
-    /// This state was saved by a Sentinel. A hand-written or templated file is recognized by its missing config epoch.
+    /// Whether this state was saved by a Sentinel. False if there is no `config-epoch` line, as in a handwritten or
+    /// templated file.
     pub is_saved: bool,
     /// The last epoch in which this Sentinel has voted.
     pub leader_epoch: Epoch,
@@ -100,12 +101,12 @@ pub struct MasterOptions {
     pub client_reconfig_script: Option<String>,
     pub auth_user: Option<String>,
     pub auth_pass: Option<String>,
-    /// A master that has restarted is down if it does not serve commands after this time. 0 disables this check.
+    /// How long a restarted master has to start serving commands before it is considered down. 0 disables this check.
     pub reboot_down_after_ms: i64,
-    /// `crash-detection`, which Redis does not have: a master whose process has ended can be replaced before
-    /// `down_after_ms`.
+    /// `crash-detection`, a Balas extension: whether a master whose process has exited can be replaced before
+    /// `down_after_ms` elapses.
     pub crash_detection: bool,
-    /// The new names of commands that the master and its replicas have renamed. The keys are in upper case.
+    /// Maps uppercase original command names to the names in use on the master and its replicas.
     pub renamed_commands: BTreeMap<String, String>,
 }
 
@@ -128,7 +129,7 @@ impl Default for MasterOptions {
 }
 
 impl MasterOptions {
-    /// Returns the name of a command on the master and its replicas. Requires: `command` is in upper case.
+    /// Returns the name to send for `command`, applying any `rename-command`. Requires: `command` is uppercase.
     pub fn command<'a>(&'a self, command: &'a str) -> &'a str {
         self.renamed_commands.get(command).map_or(command, String::as_str)
     }

@@ -19,13 +19,13 @@ pub struct Timing {
     pub tilt_trigger_ms: i64,
     /// How long TILT mode lasts.
     pub tilt_ms: i64,
-    /// A replica that does not report its new master within this time no longer delays the others.
+    /// How long a failover waits for a replica to report its new master before moving on to the remaining replicas.
     pub reconfiguration_ms: i64,
     /// The minimum age of a connection before it can be closed for inactivity.
     pub min_link_age_ms: i64,
-    /// A candidate gives up after this time, or after `failover-timeout` if it is shorter.
+    /// How long a candidate waits to be elected. Capped at `failover-timeout`.
     pub election_ms: i64,
-    /// A script that runs for longer is killed.
+    /// How long a script may run before it is killed.
     pub script_runtime_ms: i64,
     /// The delay before a script's first retry. It doubles with each further attempt.
     pub script_retry_ms: i64,

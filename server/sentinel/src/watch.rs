@@ -1,6 +1,8 @@
-//! The monitored server's side of a fast failover. The server remembers across restarts that Sentinels monitor it.
-//! Whenever they may have [evidence](protocol::link) that its process has exited, a master pauses writes until they
-//! confirm its role. That pause is called a *hold*. Sentinels report the role in periodic messages called *notices*.
+//! The monitored server's side of a fast failover, which replaces a crashed master before `down-after-milliseconds`.
+//!
+//! The server remembers across restarts that Sentinels monitor it. Whenever the Sentinels may have
+//! [evidence](protocol::link) that a master's process has exited, that master pauses writes until they confirm its
+//! role. This pause is called a *hold*. Sentinels report the role in periodic messages called *notices*.
 //!
 //! ```text
 //!             loaded as a master               enough Sentinels say "master", REPLICAOF, or time
@@ -10,7 +12,7 @@
 //!      └───────────────────────────────────── loaded as a replica ─────────────────────────────────────┘
 //! ```
 //!
-//! **Invariant:** the Sentinels that confirm a master and those that elect its successor have a member in common.
+//! **Invariant:** any set of Sentinels that can confirm a master overlaps any set that can elect its successor.
 //!
 //! Every wait has a time limit, so a server whose Sentinels are gone works like one that never had any.
 
@@ -24,24 +26,26 @@ use std::fmt;
 
 /// How long a restarted node waits for an offline node that may have replaced it. Also used in cluster mode.
 pub const PLANNED_START_MS: i64 = 60_000;
-/// How long writes are held at first, and after each notice that does not confirm the role. Sentinels connect once a second.
+/// How long writes are held initially, and again after each notice that does not confirm the role. This leaves time for
+/// Sentinels to reconnect, which they attempt once a second.
 pub(crate) const HOLD_MS: i64 = 3000;
 /// The maximum time that the role stays unconfirmed, unless a replica or former master is missing.
 pub(crate) const UNCONFIRMED_MS: i64 = 15_000;
-/// If a replica still follows this master this long after the hold began, it was not promoted in a fast failover.
+/// How long after a hold begins a replica must still be following this master, to prove that the replica was not
+/// promoted in a fast failover.
 pub(crate) const FOLLOWS_MS: i64 = 2000;
-/// Sentinels need about this time to replace a master that is down.
+/// The approximate time that Sentinels need to replace a master once it is marked down.
 pub(crate) const FAILOVER_MS: i64 = 1000;
-/// A Sentinel that reaches the master sends it a notice within this time.
+/// The maximum interval between notices from a Sentinel that can reach the master.
 const NOTICE_PERIOD_MS: i64 = 2000;
 /// How long notices are ignored after a stall, because they may have been queued during it.
 const STALE_NOTICES_MS: i64 = 300;
 /// How long a notice stays valid.
 const NOTICE_MS: i64 = 10_000;
-/// The time without notices from enough Sentinels after which the server considers itself unmonitored.
+/// The server considers itself unmonitored once it has gone this long without notices from enough Sentinels.
 const FORGET_MS: i64 = 60_000;
-/// How long a replica waits for a master that has lost its data to be replaced. After that, it syncs from that master
-/// anyway.
+/// How long a replica waits for a failover after its master has lost data. After that, the replica syncs from that
+/// master anyway.
 const KEEP_DATA_MS: i64 = PLANNED_START_MS + UNCONFIRMED_MS;
 /// The maximum number of tracked Sentinels, and of servers listed as waiting.
 const NOTICES_MAX: usize = 128;
@@ -52,7 +56,7 @@ pub struct RestartRules {
     /// After starting as a master, the server holds writes until this many Sentinels confirm its role. 0 disables the
     /// hold.
     pub confirmations: usize,
-    /// As a replica, the server keeps its data if its master has lost its own.
+    /// Whether the server, as a replica, keeps its data instead of syncing from a master that has lost data.
     pub keeps_data: bool,
     /// If the Sentinels do not confirm the role, writes are held until this many replicas have connected, or for
     /// `down_after_ms`.
@@ -61,7 +65,7 @@ pub struct RestartRules {
 }
 
 impl RestartRules {
-    /// Returns `None` if the text does not have this format.
+    /// Parses the saved rules. Returns `None` if they are malformed.
     pub fn parse(text: &str) -> Option<RestartRules> {
         let fields = Fields(text.trim());
         Some(RestartRules {
@@ -103,12 +107,13 @@ struct WriteHold {
     since_ms: i64,
     /// The deadline for hearing from the Sentinels.
     sentinels_until_ms: i64,
-    /// The deadline for the replicas to connect, because a missing one may be the new master. By then, Redis Sentinels
-    /// would also have replaced this server.
+    /// The deadline for the replicas to connect. The server waits for them because a missing replica may be the new
+    /// master. By this deadline, Redis Sentinels would also have replaced this server.
     replicas_until_ms: i64,
     /// The deadline for hearing from a replica that may have become master while this server was down.
     start_until_ms: i64,
-    /// When a Sentinel last waited for a loading server, or when the hold began.
+    /// When a Sentinel last reported that it was waiting for a server to load its data. Initially the start of the
+    /// hold.
     renewed_ms: i64,
     /// Notices are ignored until this time, because they may be stale data from the socket buffer.
     hears_from_ms: i64,
@@ -145,13 +150,13 @@ impl WriteHold {
         self.sentinels_until_ms.max(self.replicas_until_ms).max(start_ms)
     }
 
-    /// Returns the time at which the role is settled, whatever Sentinels say.
+    /// Returns the deadline at which the role becomes settled even without confirmation from the Sentinels.
     fn limit_ms(&self) -> i64 {
         (self.renewed_ms + UNCONFIRMED_MS).max(self.replicas_until_ms.max(self.start_until_ms) + HOLD_MS)
     }
 
-    /// Returns the number of replicas from before the restart, or 0 once no candidate is missing or the wait has timed
-    /// out.
+    /// Returns the number of replicas to wait for, which is the number known before the restart. Returns 0 once every
+    /// possible successor has connected or the wait has timed out.
     fn awaited_replicas(&self, now_ms: i64) -> usize {
         let is_over = now_ms >= self.start_until_ms || !self.misses_candidate();
         if is_over { 0 } else { self.expected_replicas }
@@ -170,7 +175,7 @@ impl WriteHold {
     }
 }
 
-/// The last notice of a Sentinel.
+/// The latest notice received from one Sentinel.
 #[derive(Debug)]
 struct ReceivedNotice {
     notice: Notice,
@@ -187,7 +192,7 @@ pub struct SentinelWatch {
     notices: BTreeMap<SentinelId, ReceivedNotice>,
     /// The Sentinels that have named this server as the master since its role was set.
     named_by: BTreeSet<SentinelId>,
-    /// The open connections of Sentinels, as [`EndpointsDigest::bits`].
+    /// The open connections from Sentinels, identified by [`EndpointsDigest::bits`].
     links: BTreeSet<u64>,
     /// The servers that have announced themselves but are not replicating from this one, with the time of their last
     /// announcement.
@@ -206,7 +211,7 @@ pub struct SentinelWatch {
 }
 
 impl SentinelWatch {
-    /// Starts with the restart rules that the previous process has saved.
+    /// Creates the state machine with the restart rules saved by the previous process.
     pub fn new(rules: Option<RestartRules>) -> SentinelWatch {
         SentinelWatch {
             phase: Phase::Loading,
@@ -252,12 +257,12 @@ impl SentinelWatch {
         }
     }
 
-    /// Asks the Sentinels for a successor, or withdraws the request.
+    /// Asks the Sentinels for a coordinated failover before shutdown, or withdraws that request.
     pub fn set_leaving(&mut self, is_leaving: bool) {
         self.is_leaving = is_leaving;
     }
 
-    /// Returns whether a Sentinel names another master.
+    /// Returns whether any Sentinel reports a different server as the master.
     pub fn has_successor(&self) -> bool {
         self.notices().any(|notice| notice.verdict == RoleVerdict::Replica)
     }
@@ -267,8 +272,8 @@ impl SentinelWatch {
         self.links.insert(link.bits());
     }
 
-    /// Records a server in this group that is running but not replicating from this one. Sentinels discover it through
-    /// [`SentinelWatch::waiting`]. Returns whether it was newly added.
+    /// Records a server in this replication group that is running but not replicating from this server, so that
+    /// Sentinels can discover it through [`SentinelWatch::waiting`]. Returns whether the address was newly added.
     pub fn server_waits(&mut self, now_ms: i64, address: Address) -> bool {
         self.waiting.retain(|_, at_ms| now_ms - *at_ms < HOLD_MS);
         self.waiting.len() < NOTICES_MAX && self.waiting.insert(address, now_ms).is_none()
@@ -308,8 +313,8 @@ impl SentinelWatch {
         self.hold_if_suspected(now_ms);
     }
 
-    /// Starts holding writes if a Sentinel may consider this process dead, and too few others support it to block a
-    /// failover.
+    /// Starts holding writes if a Sentinel may consider this process dead, unless enough other Sentinels still confirm
+    /// the master role to block a failover.
     fn hold_if_suspected(&mut self, now_ms: i64) {
         self.has_new_evidence &= self.notices.values().any(|heard| heard.has_evidence);
         let is_replaceable = self.rules.is_some_and(|rules| rules.confirmations > 0 && rules.replicas > 0);
@@ -354,7 +359,7 @@ impl SentinelWatch {
         self.notices.retain(|_, heard| now_ms - heard.at_ms <= NOTICE_MS);
         let last = self.notices.get(&notice.sentinel);
         let is_full = self.notices.len() >= NOTICES_MAX && last.is_none();
-        // A notice that names the closed link was sent before the Sentinel saw it close.
+        // Ignore a notice that refers to the closed connection: it was sent before the Sentinel saw the close.
         let is_outdated = last.is_some_and(|last| last.has_evidence && last.notice.link == notice.link);
         let is_stale = matches!(&self.phase, Phase::Unconfirmed(hold) if now_ms < hold.hears_from_ms);
         if self.phase == Phase::Loading || is_full || is_outdated || is_stale {
@@ -371,7 +376,7 @@ impl SentinelWatch {
         self.derive_rules(now_ms);
         self.lost_data_since_ms.take_if(|_| awaits_loading);
         // Require at least as many confirmations as before the restart, because a Sentinel that has lost its
-        // sentinel.conf does not know of the others yet.
+        // sentinel.conf reports too few Sentinels until it rediscovers its peers.
         let is_confirmed = self.supporters(now_ms) >= self.confirmations().max(self.inherited_confirmations);
         if is_confirmed {
             self.phase = Phase::Settled;
@@ -390,7 +395,8 @@ impl SentinelWatch {
     /// Derives the restart rules from the notices.
     fn derive_rules(&mut self, now_ms: i64) {
         let votes_needed = self.notices().map(|notice| notice.votes_needed).max().unwrap_or_default();
-        // Redis and Valkey Sentinels send no notices, and would not act on the restart rules.
+        // Update the rules only if the Sentinels that send notices are enough to win an election. Redis and Valkey
+        // Sentinels send no notices, and would not act on the restart rules.
         if self.notices.len() < votes_needed {
             return;
         }
@@ -416,8 +422,8 @@ impl SentinelWatch {
         }
     }
 
-    /// Records that this replica's link to its master is down. Sentinels may then be unable to discover it, so its
-    /// restart rules do not expire.
+    /// Records that this replica's link to its master is down. This keeps the restart rules from expiring, because
+    /// Sentinels may be unable to discover a disconnected replica.
     pub fn note_link_down(&mut self, now_ms: i64) {
         self.rules_ms = now_ms;
     }
@@ -452,7 +458,8 @@ impl SentinelWatch {
             || self.state(now_ms, None).role == RoleState::Replaced
     }
 
-    /// Applies the time limits. `master_lost_data`: this replica refuses to follow a master that has lost its data.
+    /// Processes timeouts. `master_lost_data` is true while this replica refuses to sync from a master that has lost
+    /// data.
     pub fn tick(&mut self, now_ms: i64, master_lost_data: bool) {
         self.lost_data_since_ms = master_lost_data.then(|| self.lost_data_since_ms.unwrap_or(now_ms));
         match &self.phase {
@@ -491,12 +498,14 @@ impl SentinelWatch {
         self.rules.is_none_or(|rules| down_ms < grace_period_ms(rules.down_after_ms))
     }
 
-    /// Returns whether this replica has timed out waiting for a master that lost its data to be replaced.
+    /// Returns whether this replica must sync from a master that has lost data, because the wait for a failover has
+    /// timed out.
     pub fn must_accept_master(&self, now_ms: i64) -> bool {
         self.lost_data_since_ms.is_some_and(|since_ms| now_ms - since_ms > KEEP_DATA_MS)
     }
 
-    /// Returns the watch state, with defaults for the replication fields. `saved` is the rules that are on disk.
+    /// Returns the status to report to Sentinels, with defaults for the replication fields. `saved` contains the
+    /// restart rules currently on disk.
     pub fn state(&self, now_ms: i64, saved: Option<RestartRules>) -> WatchState {
         let sentinels = self.notices().map(|notice| notice.sentinels).max().unwrap_or_default();
         // If the role is settled, ignore Sentinels that have never named this server as master. They may not know of

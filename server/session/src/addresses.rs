@@ -13,7 +13,8 @@ type Counts = Arc<Mutex<HashMap<IpAddr, usize>>>;
 #[derive(Default)]
 pub struct ConnectionsByAddress {
     counts: Counts,
-    /// Each connection from `priority-subnets` holds a clone, so the reference count tracks their number.
+    /// Each connection from `priority-subnets` holds a clone, so the reference count tracks the number of such
+    /// connections.
     priority: Arc<()>,
 }
 
@@ -30,7 +31,7 @@ impl ConnectionsByAddress {
         Some(AddressPermit { counts: self.counts.clone(), address, _priority: None })
     }
 
-    /// Includes a connection in [`ConnectionsByAddress::with_priority`].
+    /// Marks a connection as coming from `priority-subnets`, so that [`ConnectionsByAddress::with_priority`] counts it.
     pub fn prioritize(&self, mut count: AddressPermit) -> AddressPermit {
         count._priority = Some(self.priority.clone());
         count

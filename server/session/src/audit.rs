@@ -29,9 +29,9 @@ use threads::ExclusiveProof;
 
 /// The maximum size of all lines in the queue.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
-/// The maximum size of all arguments of a command in a line. The rest is left out.
+/// The maximum total size of the arguments logged for one command. Anything beyond it is truncated.
 const ARGS_BYTES_MAX: usize = 64 << 10;
-/// Longer names, keys and channels are truncated.
+/// The length at which names, keys and channels are truncated.
 const TEXT_BYTES_MAX: usize = 1 << 10;
 /// The maximum time that a shutdown waits for the disk.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ pub struct Audit {
     /// `None` if the audit log is off.
     file: ArcSwapOption<LogFile>,
     queue: Arc<Queue>,
-    /// Set when the audit log is switched on for the first time. This starts the thread.
+    /// The channel to the `audit` thread. Both are created when the audit log is first enabled.
     to_thread: OnceLock<Sender<Message>>,
 }
 
@@ -56,7 +56,7 @@ struct Queue {
 
 enum Message {
     Line(Arc<LogFile>, String),
-    /// Events after this message were lost.
+    /// Marks the point at which the queue overflowed, and tells the thread to log the number of dropped events.
     Lost(Arc<LogFile>),
     /// A flush request. The thread drops the sender once all earlier messages are written.
     End(Sender<()>),
@@ -86,13 +86,14 @@ impl Event {
 }
 
 impl Audit {
-    /// Switches the audit log on, or off with an empty path. If the file cannot be opened, nothing changes.
+    /// Opens the audit log at `path`, or disables the log if `path` is empty. If the file cannot be opened, nothing
+    /// changes.
     pub fn open(&self, _: ExclusiveProof<'_>, path: &str) -> io::Result<()> {
         if path.is_empty() {
             self.file.store(None);
             return Ok(());
         }
-        // The working directory may change.
+        // Make the path absolute, because the working directory may change later.
         let path = std::path::absolute(config::path_of(path))?;
         if self.file().is_some_and(|file| file.path == path) {
             return Ok(());
@@ -104,7 +105,7 @@ impl Audit {
             let queue = self.queue.clone();
             let write = move || Writer { queue, unwritten: 0, has_failed: false }.run(&receiver);
             std::thread::Builder::new().name("audit".into()).spawn(write)?;
-            // With exclusive access, no other thread has set it meanwhile.
+            // This cannot fail: the caller has exclusive access, so no other thread can have set `to_thread`.
             let _ = self.to_thread.set(sender);
         }
         self.file.store(Some(Arc::new(file)));
@@ -130,7 +131,7 @@ impl Audit {
         let Some(to_thread) = self.to_thread.get() else { return };
         let (done, is_done) = channel();
         if to_thread.send(Message::End(done)).is_ok() {
-            // The audit thread answers by closing the channel, so the result is always an error.
+            // Ignore the result, which is always an error: the audit thread signals completion by closing the channel.
             let _ = is_done.recv_timeout(END_TIMEOUT);
         }
     }
@@ -213,9 +214,9 @@ impl Audit {
 /// The thread that writes the file.
 struct Writer {
     queue: Arc<Queue>,
-    /// The number of events that were lost, and that the file does not report yet.
+    /// The number of lost events not yet reported in the file.
     unwritten: u64,
-    /// The last line may be incomplete, because writing it has failed.
+    /// Whether the last write failed, in which case the file may end with a partial line.
     has_failed: bool,
 }
 
@@ -258,12 +259,12 @@ impl Writer {
     }
 }
 
-/// Returns bytes as text, not longer than [`TEXT_BYTES_MAX`].
+/// Truncates `bytes` at [`TEXT_BYTES_MAX`] and converts them to a string, replacing invalid UTF-8.
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&truncated(bytes, TEXT_BYTES_MAX)).into_owned()
 }
 
-/// Returns the arguments of a command without passwords.
+/// Returns a command's arguments for logging, with passwords redacted.
 fn shown_args(command: &Command, argv: Argv<'_>) -> Vec<String> {
     // SLOWLOG hides all arguments of user management commands, but the audit log must show which user received which
     // permissions.
@@ -289,7 +290,7 @@ fn shown_args(command: &Command, argv: Argv<'_>) -> Vec<String> {
             break;
         }
         shown.push(String::from_utf8_lossy(&truncated(arg, room)).into_owned());
-        // Count an extra byte per argument, so that empty arguments are bounded too.
+        // Count an extra byte per argument, so that the number of empty arguments is bounded too.
         room = room.saturating_sub(arg.len() + 1);
     }
     shown

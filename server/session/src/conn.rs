@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// The minimum capacity of a thread's buffer for replies.
 pub const REPLIES_BYTES: usize = 64 * 1024;
 
-/// Replies up to this size do not count for output buffer limits, as in Redis, where each client has a fixed
+/// Replies up to this size do not count toward output buffer limits. This matches Redis, where each client has a fixed
 /// buffer of this size.
 pub const SMALL_REPLIES_BYTES: usize = 16 * 1024;
 
@@ -34,17 +34,20 @@ pub struct Conn {
     pub(crate) session: Box<Session>,
     /// The connection's index in its thread's [`IoState`](crate::IoState), also used as its poll token.
     pub(crate) token: usize,
-    /// The query buffer: bytes that were read, but have not run yet.
+    /// The query buffer: input that has been read but not yet executed.
     pub(crate) input: Vec<u8>,
-    /// A pipeline was interrupted for other work. Its commands in `input` must run before more is read.
+    /// Whether a pipeline was interrupted for other work. If so, the commands in `input` must run before the socket is
+    /// read again.
     is_interrupted: bool,
-    /// The state of parsing the command at the beginning of `input`.
+    /// The parser state for the incomplete command at the start of `input`.
     pub(crate) progress: Option<Box<RequestParser>>,
-    /// The large arguments of that command, which are not in `input`.
+    /// The large arguments of the first buffered command, which are stored outside `input`.
     pub(crate) large: Option<Box<LargeInput>>,
-    /// The output buffer: replies that wait for the socket, the AOF or replicas.
+    /// The output buffer: replies waiting for the socket to become writable, for an AOF write, or for replica
+    /// acknowledgments.
     pub(crate) output: Output,
-    /// `output` must not be sent before the AOF has the log up to this offset. 0 if nothing waits.
+    /// The write log offset that the AOF must reach before `output` can be sent, or 0 if the output is not waiting for
+    /// the AOF.
     held_until: u64,
     uncommitted: UncommittedOutput,
     /// Set while the client waits for something other than its socket.
@@ -56,19 +59,19 @@ pub struct Conn {
     pub(crate) counted_bytes: u64,
     /// Counts this connection against its address. `None` for Unix sockets and outgoing connections.
     _address_count: Option<AddressPermit>,
-    /// The client has closed the connection, or its side of it. What it sent before may still have to be read.
+    /// Whether the client has closed or half-closed the connection. The socket may still contain unread input.
     peer_closed: bool,
     /// [`CloseKind::Closed`] once a read or write has shown that the peer closed the connection gracefully.
     end: CloseKind,
     /// The connection is marked for closing: no more commands run, and nothing more is sent.
     is_closing: bool,
-    /// Another thread has served the connection before.
+    /// Whether the connection was moved here from another IO thread.
     pub(crate) has_moved: bool,
     /// The part of [`Conn::work`] that has decayed, and is excluded from `recent_work`.
     old_work: u64,
 }
 
-/// The other end of a connection. The only change is from `Client` to `Replica`.
+/// The kind of peer on a connection. The only possible transition is from `Client` to `Replica`.
 enum Peer {
     Client,
     Replica(Arc<Feed>),
@@ -113,13 +116,13 @@ impl Conn {
         Conn { _address_count: address_count, ..Conn::new(socket, session) }
     }
 
-    /// Creates the connection to the master. `input` is the part of its stream that was read already.
+    /// Creates the connection to the master. `input` is the part of the replication stream that has already been read.
     pub fn to_master(socket: Socket, mut session: Session, input: Vec<u8>) -> Conn {
         session.flags = SessionFlags::MASTER | SessionFlags::AUTHENTICATED;
         Conn { input, peer: Peer::Master(Box::default()), ..Conn::new(socket, session) }
     }
 
-    /// Makes the client a replica, to whose socket `feed` writes from now on.
+    /// Turns the client into a replica. From now on, `feed` writes to the socket.
     pub fn become_replica(&mut self, feed: Arc<Feed>) {
         debug_assert!(!self.is_master(), "the master becomes a replica");
         self.session.flags.insert(SessionFlags::REPLICA);
@@ -152,13 +155,14 @@ impl Conn {
         self.socket.source()
     }
 
-    /// Restarts the idle time.
+    /// Resets the idle timer.
     #[inline]
     pub fn note_use(&mut self, now_ms: i64) {
         self.session.last_used_ms = now_ms;
     }
 
-    /// Ends the connection when its thread next serves it. Nothing more runs or is sent.
+    /// Marks the connection to be closed when its IO thread next serves it. No more commands run, and no more output is
+    /// sent.
     pub fn close_asap(&mut self) {
         self.is_closing = true;
     }
@@ -182,7 +186,8 @@ impl Conn {
         (self.peer_closed, self.output) = (true, Output::default());
     }
 
-    /// Whether the server may close the connection gracefully. If not, it must be dropped, which resets it.
+    /// Whether the server may close the connection gracefully. If not, the connection must be dropped, which sends a
+    /// TCP reset.
     pub fn may_close_gracefully(&self) -> bool {
         !self.session.is(SessionFlags::RESET_ON_CLOSE)
     }
@@ -201,18 +206,19 @@ impl Conn {
         }
     }
 
-    /// Whether another thread can serve this connection. The link to the master stays with the first thread.
+    /// Whether this connection can be moved to another IO thread. The connection to the master stays on the first IO
+    /// thread.
     pub fn is_movable(&self) -> bool {
         !self.is_master() && !self.is_closing
     }
 
-    /// Estimates the work that the client has caused, in simple commands of about a microsecond.
+    /// Estimates the total work done for this client. The unit is one simple command, or about a microsecond.
     fn work(&self) -> u64 {
         let totals = &self.session.totals;
         totals.commands + totals.slow_micros + (totals.in_bytes + totals.out_bytes) / BYTES_PER_COMMAND
     }
 
-    /// Estimates the work of the last seconds, in commands.
+    /// Estimates the work done for this client in the last few seconds, in units of one simple command.
     pub fn recent_work(&self) -> u64 {
         self.work().saturating_sub(self.old_work)
     }

@@ -1,5 +1,6 @@
-//! A debugging session: SCRIPT DEBUG YES or SYNC, then EVAL. While the script is stopped at a line, the debugger
-//! reads commands from the client's socket. They are RESP arrays, and the replies are arrays of status lines.
+//! A Lua debugging session, started by SCRIPT DEBUG YES or SYNC followed by EVAL. While the script is stopped at a
+//! line, the debugger reads commands from the client's socket. Commands are RESP arrays, and replies are arrays of
+//! status lines.
 //!
 //! Commands that need the interpreter are returned to it as [`DebuggerAction`] values.
 
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 
 /// The number of lines that `list` shows before and after the current one.
 const CONTEXT: i64 = 5;
-/// Longer values and replies are truncated, unless `maxlen` sets another limit.
+/// The default length in bytes at which values and replies are truncated. The `maxlen` command overrides it.
 const LEN_MAX: usize = 256;
 /// Limits for a debugger command: total size, size per word, and number of words.
 const COMMAND_BYTES: usize = 1 << 20;
@@ -30,23 +31,23 @@ pub struct Debugger {
     current_line: usize,
     /// Stop at the next line, and show the commands that the script calls.
     is_stepping: bool,
-    /// Stop at the next line for this reason.
+    /// If set, the script stops at the next line, and this text is reported as the reason.
     stop_reason: Option<&'static str>,
     /// When the script last began to run. `None` while it is stopped.
     running_since: Option<Instant>,
     logs: Vec<Vec<u8>>,
-    /// 0 for no limit.
+    /// The length in bytes at which logged values are truncated, or 0 for no limit.
     len_max: usize,
     knows_maxlen: bool,
     /// The client has disconnected, so the script runs to its end.
     disconnected: bool,
 }
 
-/// The next action of the interpreter.
+/// The action that the debugger asks the interpreter to take next.
 pub enum DebuggerAction {
-    /// Nothing: no command has arrived yet.
+    /// No action: no command has arrived yet.
     Wait,
-    /// Nothing: the command has been answered.
+    /// No action: the debugger has handled the command itself.
     Done,
     /// Continue the script.
     Resume,
@@ -55,7 +56,7 @@ pub enum DebuggerAction {
     Eval(Vec<u8>),
     /// Run a Redis command as if the script had called it.
     Call(Vec<Vec<u8>>),
-    /// Show this variable; all local ones if `None`.
+    /// Print the named variable, or all local variables if `None`.
     Print(Option<Vec<u8>>),
     Trace,
 }
@@ -113,7 +114,7 @@ impl Debugger {
         self.disconnected
     }
 
-    /// Called before the script runs a line. Returns whether it stops there.
+    /// Called before the script runs a line. Returns whether the script should stop at that line.
     pub fn arrive(&mut self, line: usize) -> bool {
         self.current_line = line;
         let at_breakpoint = self.breakpoints.contains(&line);
@@ -173,16 +174,16 @@ impl Debugger {
         }
     }
 
-    /// Ends debugging, because the client has disconnected or the process ends. The script does not stop
-    /// again.
+    /// Detaches the debugger when the client disconnects or the process is exiting. The script then runs without
+    /// stopping.
     pub fn leave(&mut self) {
         self.disconnected = true;
         self.is_stepping = false;
         self.breakpoints.clear();
     }
 
-    /// Reads the client's next command, and runs it unless it needs the interpreter. Waits a little if there
-    /// is none.
+    /// Reads the client's next command, and runs it unless it needs the interpreter. Sleeps briefly if no input is
+    /// available.
     pub fn next_action(&mut self) -> DebuggerAction {
         let words = match split_command(&mut self.input) {
             Ok(Some(words)) => words,

@@ -1,8 +1,8 @@
-//! The stream of the write log to one replica: a cursor in the log, and the replica's socket.
+//! Streams the write log to one replica. A feed consists of a cursor into the log and the replica's socket.
 //!
-//! Any IO thread can send. A thread that has written something sends it to all replicas before its clients
-//! get their replies. So a client that has seen the reply to a write finds the write on all replicas that are
-//! not behind. Only the thread of the connection reads from the replica and closes the connection.
+//! Any IO thread can send. A thread that has executed writes sends them to all replicas before replying to its clients,
+//! so a client that has seen the reply to a write finds that write on every replica that is not lagging. Only the IO
+//! thread that owns the connection reads from the replica or closes the connection.
 //!
 //! ```text
 //!  full sync  Waits ──▶ Snapshot ──────────────▶ Marked ──ACK──▶ Online      (streamed)
@@ -30,14 +30,14 @@ pub enum FeedState {
     Waits,
     /// The snapshot is being written to a file.
     WaitsForFile,
-    /// The `snapshot` thread is sending the snapshot. The log is kept from the cursor on.
+    /// The `snapshot` thread is sending the snapshot. Meanwhile, the write log is retained from the cursor onward.
     Snapshot,
-    /// The snapshot and its end marker were sent. A Redis replica expects the marker at the end of the data
-    /// that it reads, so nothing may follow before it acknowledges.
+    /// The snapshot and its EOF marker have been sent. A Redis replica detects the marker only at the end of a read, so
+    /// nothing more may be sent until the replica acknowledges the snapshot.
     Marked,
     /// The replica receives the write log.
     Online,
-    /// Nothing is sent any more. The thread of the connection closes it.
+    /// Nothing more is sent. The IO thread that owns the connection will close it.
     Closed,
 }
 
@@ -48,16 +48,16 @@ pub struct Feed {
 }
 
 struct Stream {
-    /// A second handle for the socket.
+    /// A second handle to the connection's socket, which lets any thread send.
     socket: Socket,
     state: FeedState,
     /// `None` before the snapshot and after closing.
     cursor: Option<Cursor>,
     /// The replica has loaded its snapshot.
     has_acknowledged: bool,
-    /// The socket did not accept everything last time.
+    /// Whether the last write to the socket was partial.
     is_full: bool,
-    /// A buffer for a part of the log.
+    /// A scratch buffer for the chunk of the write log being sent.
     piece: Vec<u8>,
     soft_limit_since_ms: Option<i64>,
 }
@@ -65,7 +65,7 @@ struct Stream {
 impl Feed {
     reader!(client: u64);
 
-    /// Creates the stream of a replica that continues at `cursor`, or waits for a snapshot.
+    /// Creates a feed that resumes at `cursor` (partial resync), or waits for a snapshot if `cursor` is `None`.
     pub fn new(client: u64, socket: Socket, cursor: Option<Cursor>) -> Feed {
         let state = if cursor.is_some() { FeedState::Online } else { FeedState::Waits };
         let stream = Stream {
@@ -96,8 +96,8 @@ impl Feed {
         stream.begin_if_loaded();
     }
 
-    /// Handles an acknowledgement: the replica has found the end marker of its snapshot. It can arrive before the
-    /// `snapshot` thread has set the state [`FeedState::Marked`].
+    /// Handles an acknowledgment, which shows that the replica has seen the snapshot's EOF marker. The acknowledgment
+    /// can arrive before the `snapshot` thread has set the state to [`FeedState::Marked`].
     pub fn acknowledged(&self) {
         let mut stream = self.stream.lock();
         stream.has_acknowledged = true;
@@ -116,13 +116,13 @@ impl Feed {
             && stream.send(write_log, write_log.end()).is_ok()
             && !stream.is_full
         {
-            // If this fails, the replica treats the disconnect as a crash.
+            // Ignore errors: without the mark, the replica just treats the disconnect as a crash.
             let _ = write_some(&mut stream.socket, mark);
             stream.state = FeedState::Closed;
         }
     }
 
-    /// Closes the stream if it has a position in the log. Returns whether it had one.
+    /// Closes the stream if it already has a cursor into the write log. Returns whether it was closed.
     pub fn close_if_begun(&self) -> bool {
         let mut stream = self.stream.lock();
         let has_begun = stream.cursor.is_some();
@@ -141,7 +141,7 @@ impl Feed {
         }
     }
 
-    /// Sends the new part of the log, as far as the socket accepts it. The rest stays in the log.
+    /// Sends as much of the unsent write log as the socket accepts. The rest stays in the log for a later call.
     pub fn send(&self, write_log: &WriteLog, settings: &Settings, now_ms: i64, stats: &ThreadStats) {
         // Stop at the current end of the log. Chasing other threads' writes could starve this thread's clients.
         let end = write_log.end();
@@ -212,7 +212,7 @@ impl Stream {
         }
         if self.piece.capacity() > PIECE_BYTES / 4 {
             self.piece = Vec::new();
-            // Frees the memory of large commands now, not with the next write.
+            // Trim the log now, so that the memory of large commands is freed without waiting for the next write.
             write_log.trim();
         }
         Ok(sent)

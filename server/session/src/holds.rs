@@ -1,5 +1,5 @@
-//! Command pauses, such as CLIENT PAUSE. A pause consists of *holds*, each with an owner and a scope, and ends with the
-//! last hold.
+//! Command pauses, such as CLIENT PAUSE. Each request to pause is a *hold*, with an owner and a scope. A command stays
+//! paused until no hold covers it.
 
 use crate::Mailboxes;
 use crossbeam_utils::atomic::AtomicCell;
@@ -19,12 +19,13 @@ pub enum HoldOwner {
     /// FAILOVER or CLUSTER FAILOVER, while a replica catches up.
     Failover,
     Shutdown,
-    /// The write lease from the other masters. This hold takes effect when the lease
-    /// (`cluster_bus::Machine::writes_until_ms`) expires.
+    /// Pauses writes when this master's write lease expires (`cluster_bus::Machine::writes_until_ms`). The lease is a
+    /// time-limited permission from the other masters to accept writes.
     Lease,
-    /// The Sentinels, until they have confirmed that this server is the master.
+    /// Pauses writes until the Sentinels confirm that this server is the master.
     Sentinels,
-    /// The in-sync replicas. This hold begins when their lease (`cluster_bus::Machine::serves_until_ms`) ends.
+    /// Pauses writes and key reads when the lease granted by the in-sync replicas expires
+    /// (`cluster_bus::Machine::serves_until_ms`).
     Members,
     /// `balas backup`, until the snapshots of all shards have begun.
     Backup,
@@ -43,12 +44,12 @@ pub enum PauseScope {
 
 /// The holds of a node. All times use [`clock::steady_ms`].
 pub struct Holds {
-    /// One bit per owner with a hold. While it is zero, commands need not read the clock.
+    /// A bitmask of the owners that have a hold. While the mask is zero, commands need not read the clock.
     owners: AtomicU8,
     by_owner: [Hold; HoldOwner::COUNT],
     /// Incremented whenever the set of slots paused for migration changes. The set itself is in the routing table.
     slot_changes: AtomicU64,
-    /// The cause of a hold that has lasted too long. Writes then fail instead of waiting.
+    /// If a hold has lasted too long, the reason for that hold. While this is set, writes fail instead of waiting.
     overdue: AtomicCell<Option<RestartWait>>,
     mailboxes: Arc<Mailboxes>,
 }
@@ -105,7 +106,8 @@ impl Holds {
         self.slot_changes.load(Relaxed)
     }
 
-    /// Lets the commands that wait for held slots try again.
+    /// Records a change to the set of paused slots, and wakes the IO threads to retry the commands waiting on those
+    /// slots.
     pub fn note_slot_change(&self) {
         self.slot_changes.fetch_add(1, Relaxed);
         self.mailboxes.wake_all();
@@ -155,7 +157,7 @@ impl Holds {
         self.owners.load(Relaxed) & owner.bit() != 0
     }
 
-    /// Whether the hold of an owner makes commands wait now.
+    /// Whether `owner`'s hold is currently pausing commands.
     pub fn is_in_effect(&self, owner: HoldOwner) -> bool {
         self.by_owner[owner as usize].scope_at(clock::steady_ms()) != PauseScope::Nothing
     }

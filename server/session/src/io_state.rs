@@ -8,14 +8,14 @@ use threads::ProvesExclusive;
 /// The connections of one IO thread, protected by that thread's lock in the exclusive-access [`Gate`](crate::Gate).
 #[derive(Default)]
 pub struct IoState {
-    /// The connections by token. A connection is removed while it is being served.
+    /// The connections, indexed by poll token. An entry is `None` if it is free or its connection is being served.
     conns: Vec<Option<Box<Conn>>>,
     free: Vec<usize>,
     by_id: HashMap<u64, usize>,
 }
 
 impl IoState {
-    /// Gives a connection its token. The caller must then [`IoState::put`] it.
+    /// Assigns a token to a connection. The caller must then insert the connection with [`IoState::put`].
     pub fn reserve(&mut self, conn: &mut Conn) {
         conn.token = self.free.pop().unwrap_or_else(|| {
             self.conns.push(None);
@@ -24,7 +24,7 @@ impl IoState {
         self.by_id.insert(conn.session.id, conn.token);
     }
 
-    /// Removes a connection to serve it.
+    /// Takes a connection out of `conns` to serve it. Its token stays reserved.
     #[inline]
     pub fn take(&mut self, token: usize) -> Option<Box<Conn>> {
         self.conns.get_mut(token)?.take()
@@ -43,14 +43,14 @@ impl IoState {
         self.free.push(conn.token);
     }
 
-    /// Shrinks the table if free entries far outnumber open connections.
+    /// Releases spare capacity if free tokens far outnumber open connections.
     pub fn shrink(&mut self) {
         if self.free.len() > 8 * self.by_id.len() {
             self.free.sort_unstable();
             while self.free.pop_if(|token| *token + 1 == self.conns.len()).is_some() {
                 self.conns.pop();
             }
-            // The lowest tokens are used first.
+            // Reverse the free list, so that `pop` reuses the lowest tokens first.
             self.free.reverse();
             self.free.shrink_if_sparse();
             self.conns.shrink_if_sparse();

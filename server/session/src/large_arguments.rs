@@ -24,16 +24,16 @@ pub(crate) const LARGE_ARGUMENT_BYTES: usize = 32 * 1024;
 /// The maximum allocation based on the announced length alone. Once it fills up, the buffer grows directly to the full
 /// length, because incremental growth can use twice the memory.
 const AHEAD_BYTES: usize = 1 << 20;
-/// The full length is also allocated once `1 / FULL_ALLOCATION_DIVISOR` of it has arrived, while there is still little
-/// to copy.
+/// The buffer also grows to the full length once `1 / FULL_ALLOCATION_DIVISOR` of the argument has arrived, while there
+/// is still little to copy.
 const FULL_ALLOCATION_DIVISOR: usize = 256;
 
 /// An argument that has arrived completely.
 #[derive(Clone)]
 pub(crate) struct LargeArgument {
-    /// A string, ready to be the value of a key.
+    /// The argument as a string object, which the keyspace can store without copying.
     object: SharedObject,
-    /// The offset in the rest of the request at which this argument was left out.
+    /// The offset in the buffered request where this argument's contents belong.
     at: usize,
 }
 
@@ -48,7 +48,7 @@ impl AsRef<[u8]> for LargeArgument {
 pub struct LargeArguments {
     arguments: Vec<LargeArgument>,
     total_bytes: usize,
-    /// The index of the argument that is probably requested next, because commands read their arguments in order.
+    /// The index at which the next lookup starts. Commands read their arguments in order, so it usually matches.
     next: AtomicUsize,
 }
 
@@ -71,7 +71,7 @@ impl LargeArguments {
         self.arguments.is_empty()
     }
 
-    /// Returns the size of all arguments together.
+    /// Returns the total size of the arguments in bytes.
     pub fn total_bytes(&self) -> usize {
         self.total_bytes
     }
@@ -93,7 +93,7 @@ impl LargeArguments {
         Some(self.arguments[index].object.clone())
     }
 
-    /// Returns `argument` for the write log if it is one of these arguments.
+    /// Returns a shared handle to `argument` for the write log, or `None` if it is not one of these arguments.
     pub fn shared(&self, argument: &[u8]) -> Option<Shared> {
         let index = self.position(argument)?;
         Some(Box::new(self.arguments[index].clone()))
@@ -185,7 +185,7 @@ impl LargeInput {
         }
         arriving.make_room(1);
         if arriving.bytes.capacity() > arriving.len {
-            // Reading into the spare capacity could go past the end of the argument.
+            // Fall back to a buffered read: filling the spare capacity could read past the end of the argument.
             return None;
         }
         let room = arriving.bytes.capacity() - arriving.bytes.len();
@@ -194,7 +194,7 @@ impl LargeInput {
         Some(result.map(|bytes| Received { bytes, more: bytes == room }).map_err(io::Error::from))
     }
 
-    /// Adds the argument that is arriving to the others, if it is complete.
+    /// Moves the argument in progress to `whole` if it is complete.
     fn finish(&mut self) {
         if let Some(arriving) = self.arriving.take_if(|arriving| arriving.bytes.len() == arriving.len) {
             let object = SharedObject::new(Object::string(arriving.bytes));
@@ -210,14 +210,14 @@ impl LargeInput {
         }
     }
 
-    /// Frees memory that is not used yet.
+    /// Frees the spare capacity of the argument in progress.
     pub(crate) fn shrink(&mut self) {
         if let Some(arriving) = &mut self.arriving {
             arriving.bytes.shrink_to_fit();
         }
     }
 
-    /// Returns the received bytes of the argument that is arriving, and the capacity of its buffer.
+    /// Returns the number of bytes received for the argument in progress, and the capacity of its buffer.
     pub(crate) fn arriving_bytes(&self) -> (usize, usize) {
         self.arriving.as_ref().map_or((0, 0), |arriving| (arriving.bytes.len(), arriving.bytes.capacity()))
     }
@@ -234,7 +234,7 @@ impl PartialArgument {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Makes room for at least `more` bytes, which are part of the argument.
+    /// Reserves space for at least `more` additional bytes. Requires: they do not extend past the end of the argument.
     fn make_room(&mut self, more: usize) {
         let have = self.bytes.len();
         let allocates_all = have + more > AHEAD_BYTES.min(self.len / FULL_ALLOCATION_DIVISOR);

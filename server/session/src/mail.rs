@@ -16,11 +16,11 @@ pub enum Mail {
     Connection(Box<Conn>),
     /// Asks the thread to move connections to other threads after its batch.
     Reassign(Reassignment),
-    /// The thread must not sleep: it has work left, or the wait of one of its clients may be over.
+    /// Wakes the thread, because it has work left or one of its waiting clients may be able to continue.
     Wake,
-    /// Another thread has moved the connection to this one.
+    /// Another thread has moved the client's connection to the receiving thread.
     Arrived { client: u64 },
-    /// The reply for a blocked client, which ends the wait, and the offset of its write in the log.
+    /// Unblocks a client with `reply`. If the command wrote anything, `write_offset` is the resulting write log offset.
     Unblock { client: u64, reply: Vec<u8>, write_offset: Option<u64>, ticket: Ticket },
     /// A key that clients are blocked on was removed. The thread must unblock the clients whose command fails without
     /// the key, such as XREADGROUP.
@@ -29,33 +29,34 @@ pub enum Mail {
     Deliver { delivery: Box<Delivery>, served: Vec<u64> },
     /// A shard channel has moved to another node, so the subscriptions of these clients end.
     ShardChannelGone { name: Arc<[u8]>, clients: Arc<Vec<u64>> },
-    /// Output that is not a reply, such as an acknowledgement.
+    /// Output that is not a reply, such as an acknowledgment.
     Push { client: u64, bytes: Vec<u8> },
     /// An invalidation message for a client with client-side caching.
     Invalidate { client: u64, invalidation: Invalidation },
-    /// An invalidation message for the target of a redirection. `origin` is the client that redirects, with
-    /// its thread.
+    /// An invalidation message for the target of CLIENT TRACKING REDIRECT. `origin` is the tracking client's ID and
+    /// thread.
     Redirected { client: u64, origin: (u64, usize), keys: Arc<[u8]>, receipts: Receipts },
-    /// The thread must send the changed keys that it has collected to the clients with BCAST.
+    /// Asks the thread to send its pending invalidations to the clients that track in BCAST mode.
     Broadcast,
     /// Sent before a blocked client's reply, which must wait until this [`Receipt`] confirms that the command's
     /// invalidation messages were sent.
     AwaitReceipt { client: u64, receipt: Weak<Receipt> },
     /// The invalidation messages for the client's writes have been sent, so its replies can follow.
     Confirmed { client: u64 },
-    /// The target of the client's redirection has disconnected.
+    /// The client's CLIENT TRACKING REDIRECT target has disconnected.
     RedirectBroke { client: u64, target: u64 },
     /// The output of MONITOR.
     Monitored { client: u64, bytes: Arc<[u8]> },
     /// Closes the connection.
     Kill { client: u64 },
-    /// The write log has grown, or one of its readers has advanced or failed: send it to replicas, and release replies.
+    /// The write log has grown, or one of its readers has advanced or failed. The thread must send new writes to its
+    /// replicas and release any replies that no longer need to wait.
     LogMoved,
     /// A slow script has ended, during which another worker served this thread's connections.
     ServedBesideScript,
     /// Sent every second: check idle clients and output buffers.
     Sweep,
-    /// The thread drops this sender, which shows that it has read all earlier mail.
+    /// The thread drops this sender to signal that it has read all earlier mail.
     Barrier(std::sync::mpsc::Sender<()>),
     /// Asks the thread to release its free pages to the allocator. Once every thread has dropped this value, the pages
     /// are returned to the operating system.
@@ -87,16 +88,17 @@ impl Mail {
     }
 }
 
-/// A request to move connections to other threads. A parked thread that receives connections becomes active again.
+/// A request to move connections to other threads. A parked (inactive) thread becomes active again when it receives
+/// connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reassignment {
-    /// The thread gives away the connections that cause `percent` of its work.
+    /// The thread hands thread `to` connections that account for `percent` percent of its load.
     Share { to: usize, percent: u64 },
     /// The thread spreads all its connections over the first `threads` threads, and parks if it is not one of them.
     Distribute { threads: usize },
 }
 
-/// A message for the subscribers of one thread.
+/// A Pub/Sub message for the subscribers on one thread.
 #[derive(Clone)]
 pub struct Delivery {
     pub thread: usize,
@@ -104,7 +106,7 @@ pub struct Delivery {
     pub space: SubscriptionKind,
     /// The channel or pattern of the subscription.
     pub name: Arc<[u8]>,
-    /// A string with the message in RESP2. In RESP3, only the first byte is different.
+    /// The message encoded as RESP2, in a string object. The RESP3 encoding differs only in the first byte.
     pub message: SharedObject,
     /// Excludes a queued server-generated event from `maxmemory`, because evicting keys for it would cause more events.
     /// Zero for other messages.
@@ -120,7 +122,7 @@ impl Delivery {
         self.charge.set(message_bytes + size_of::<Delivery>() + 3 * size_of::<Mail>());
     }
 
-    /// Appends the message to a client's replies, if it is still subscribed.
+    /// Appends the message to `out` if the client is still subscribed.
     pub fn give(&self, session: &Session, out: &mut Vec<u8>) {
         if session.is_subscribed_to(self.space, &self.name) {
             let at = out.len();
@@ -145,7 +147,7 @@ impl Delivery {
     }
 }
 
-/// Returns the first byte of a message, which is an array or a push.
+/// Returns the RESP type byte of a Pub/Sub message: array in RESP2, push in RESP3.
 fn first_byte(resp: Resp) -> u8 {
     if resp == Resp::V3 { b'>' } else { b'*' }
 }
@@ -155,7 +157,8 @@ fn first_byte(resp: Resp) -> u8 {
 pub struct Invalidation {
     /// The keys as a RESP array; `None` means that all keys are invalid.
     pub keys: Option<Arc<[u8]>>,
-    /// For BCAST, the individual keys, for ACL filtering: the client never read them, so it may lack permission.
+    /// In BCAST mode, the individual keys, so that they can be filtered by ACL. The client never read these keys and
+    /// may lack permission to see them.
     pub unread: Option<Arc<Vec<Arc<[u8]>>>>,
     pub receipts: Receipts,
     _charge: MemoryCharge,

@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use threads::{ExclusiveProof, MAX_IO_THREADS};
 
 pub struct Mailboxes {
-    /// Set for the threads that were started.
+    /// The mailboxes by thread index. Each is set when its thread starts.
     by_thread: [OnceLock<Arc<Mailbox>>; MAX_IO_THREADS],
     /// The number of active IO threads. The others are *parked*: asleep and without connections.
     in_use: AtomicUsize,
@@ -84,7 +84,7 @@ impl Mailboxes {
         }
     }
 
-    /// Sends a message to all threads. Parked ones are woken only if it concerns them.
+    /// Sends a message to all active threads. `Mail::ReleaseMemory` also goes to parked threads.
     pub fn post_all(&self, mail: impl Fn() -> Mail) {
         let _no_moves = self.moved.read();
         let in_use = self.in_use.load(Ordering::Relaxed);
@@ -97,7 +97,7 @@ impl Mailboxes {
         }
     }
 
-    /// Makes the threads that are in use check their waiting clients.
+    /// Wakes all active threads, so that they recheck their waiting clients.
     pub fn wake_all(&self) {
         for thread in 0..self.in_use.load(Ordering::Relaxed) {
             self.post_to(thread, Mail::Wake);
@@ -114,7 +114,8 @@ impl Mailboxes {
         }
     }
 
-    /// Like [`Mailboxes::deliver`], for a thread that holds no gate lock. No connection moves while `address` runs.
+    /// Like [`Mailboxes::deliver`], for a caller that holds no `Gate` lock. `address` builds the deliveries, and no
+    /// connection can move while it runs.
     pub fn address_and_deliver(&self, address: impl FnOnce(&mut Vec<Delivery>)) {
         let _no_moves = self.moved.read();
         let mut deliveries = Vec::new();
@@ -122,7 +123,8 @@ impl Mailboxes {
         self.deliver(deliveries);
     }
 
-    /// Appends the messages that were published earlier, but that the client's thread has not delivered yet.
+    /// Appends to `out` the client's Pub/Sub messages that are still in its thread's mailbox, and marks them as
+    /// delivered to this client.
     pub fn deliver_posted(&self, session: &mut Session, out: &mut Vec<u8>) {
         let Some(mailbox) = self.by_thread[session.thread].get() else { return };
         mailbox.inspect(|mail| {
@@ -147,7 +149,8 @@ impl Mailboxes {
         }
     }
 
-    /// Begins to move connections away from a thread. Messages to clients wait until the result is dropped.
+    /// Starts moving connections away from thread `from`. Posting to any client blocks until the returned guard is
+    /// dropped.
     ///
     /// Requires: called by thread `from`, between batches.
     pub fn begin_moves<'a>(&'a self, _: ExclusiveProof<'_>, from: usize) -> MoveGuard<'a> {
@@ -155,7 +158,8 @@ impl Mailboxes {
         let source = self.by_thread[from].get().expect("the thread was started");
         let mut staying = HashSet::default();
         source.inspect(|mail| match mail {
-            // `Kill` and `Unblock` may have been sent to all threads, so forwarding them could deliver them twice.
+            // Keep these clients on this thread. `Kill` and `Unblock` may have been sent to all threads, so forwarding
+            // them could deliver them twice.
             Mail::Kill { client } | Mail::Unblock { client, .. } | Mail::Arrived { client } => {
                 staying.insert(*client);
             }
@@ -165,7 +169,7 @@ impl Mailboxes {
         MoveGuard { mailboxes: self, source, moved, staying, targets: HashMap::default() }
     }
 
-    /// Forgets a connection that is being closed.
+    /// Removes the routing entry of a connection that is being closed.
     pub fn forget(&self, conn: &Conn) {
         if conn.has_moved {
             let mut moved = self.moved.write();
@@ -182,12 +186,12 @@ pub struct MoveGuard<'a> {
     moved: RwLockWriteGuard<'a, HashMap<u64, usize>>,
     /// Clients that cannot move, because they have an unread message that cannot be forwarded.
     staying: HashSet<u64>,
-    /// The new thread of each client that leaves.
+    /// The destination thread of each client that is being moved.
     targets: HashMap<u64, usize>,
 }
 
 impl MoveGuard<'_> {
-    /// Whether a connection can leave now.
+    /// Whether a connection can be moved now.
     pub fn allows(&self, conn: &Conn) -> bool {
         conn.is_movable() && !self.staying.contains(&conn.session.id)
     }

@@ -1,10 +1,10 @@
-//! The part of the master's stream that has run, but is not in the write log yet.
+//! Buffers commands from the master that a replica has processed but not yet appended to its own write log.
 
 use crate::LargeArguments;
 use protocol::json_rules::{self, SemanticsMark};
 use write_log::{Audience, Part, WriteLog};
 
-/// The buffer of a transaction shrinks to this size after use.
+/// The capacity to which the transaction buffer shrinks after use.
 const KEPT_BYTES: usize = 64 * 1024;
 
 /// The state of the connection to the master.
@@ -12,7 +12,7 @@ const KEPT_BYTES: usize = 64 * 1024;
 pub struct MasterLink {
     /// The bytes of an unfinished transaction.
     held: Vec<u8>,
-    /// The commands in `held` that stay out of the AOF.
+    /// The byte ranges in `held` of the commands that must not be written to the AOF.
     unstored: Vec<std::ops::Range<usize>>,
     /// The offsets of the JSON writes in `held`.
     json_writes: Vec<usize>,
@@ -37,7 +37,7 @@ impl MasterLink {
         if is_whole && is_stored && self.held.is_empty() {
             log.append_stream_parts(bytes, large.parts());
         } else {
-            // A transaction is appended as a whole, because no replica may resume inside it.
+            // Append a transaction as a unit, so that a replica can never resume in the middle of it.
             let start = self.held.len();
             large.append_command(bytes, &mut self.held);
             self.held_commands += 1;
@@ -50,12 +50,13 @@ impl MasterLink {
         }
     }
 
-    /// Records that the next command that is held is a JSON write.
+    /// Records that the next command to be buffered is a JSON write.
     pub fn expect_json_write(&mut self) {
         self.json_writes.push(self.held.len());
     }
 
-    /// Applies `marks` to the command names of the buffered JSON writes. See `protocol::json_rules`.
+    /// Applies `marks` to the buffered JSON writes. A mark encodes Redis or Valkey semantics in the letter case of the
+    /// command name. See `protocol::json_rules`.
     pub fn mark_held(&mut self, marks: &[Option<SemanticsMark>]) {
         for (&start, mark) in self.json_writes.iter().zip(marks) {
             if let Some((mark, name)) = mark.zip(json_rules::name_offset(&self.held[start..])) {

@@ -1,4 +1,4 @@
-//! The memory of client connections, and its limit (`maxmemory-clients`).
+//! Memory accounting for client connections, used to enforce `maxmemory-clients`.
 //!
 //! ```text
 //!  a connection was served, or got a message ──▶ its thread's account ──▶ is the total over the limit?
@@ -16,7 +16,7 @@ use crossbeam_utils::CachePadded;
 use stats::Counter;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// The estimated memory of a subscription, a watched key or a prefix, without the name, which is shared.
+/// The estimated overhead of a subscription, watched key or tracking prefix. Excludes the name itself, which is shared.
 const NAME_BYTES: usize = 64;
 /// The window, in seconds, for the peak buffer sizes in INFO.
 const RECENT_SECONDS: usize = 8;
@@ -29,7 +29,7 @@ pub(crate) struct ConnMemoryUsage {
     pub query: usize,
     /// The unused capacity of the query buffer.
     pub query_free: usize,
-    /// The complete arguments of an incomplete command.
+    /// The fully received arguments of a command that is still arriving.
     pub argv: usize,
     /// Queued commands and watched keys.
     pub multi: usize,
@@ -65,13 +65,14 @@ impl ConnMemoryUsage {
         .with(&conn.session, input.len() + large_argv + arriving_room + output.held_bytes())
     }
 
-    /// Returns the memory of a client whose command is running. `query` and `argv` are the sizes of the
-    /// command and its arguments.
+    /// Returns the memory usage of the client whose command is running. `query` and `argv` are the sizes of the command
+    /// and its arguments in bytes.
     pub(crate) fn asking(session: &Session, query: usize, argv: usize) -> ConnMemoryUsage {
         ConnMemoryUsage { query, argv, ..ConnMemoryUsage::default() }.with(session, query + argv)
     }
 
-    /// Adds the memory of the session.
+    /// Fills in `multi` and `total` from the session's state. `buffers` is the size of the connection's buffers in
+    /// bytes.
     fn with(self, session: &Session, buffers: usize) -> ConnMemoryUsage {
         let queued = session.multi.as_ref().map_or(0, |multi| multi.memory_bytes());
         let multi = queued + session.watched.len() * NAME_BYTES;
@@ -86,18 +87,18 @@ impl ConnMemoryUsage {
     }
 }
 
-/// The memory of one thread's clients.
+/// The memory usage of one thread's clients.
 #[derive(Default)]
 struct Account {
-    /// The memory of clients that are neither replicas nor masters.
+    /// The bytes used by clients that are neither replicas nor masters.
     bytes: Counter,
-    /// The largest query buffer in each of the last seconds.
+    /// The size of the largest query buffer in each of the last `RECENT_SECONDS` seconds.
     input_max: [Counter; RECENT_SECONDS],
-    /// The largest output buffer in each of the last seconds.
+    /// The size of the largest output buffer in each of the last `RECENT_SECONDS` seconds.
     output_max: [Counter; RECENT_SECONDS],
 }
 
-/// The memory of all clients, by thread.
+/// The memory usage of all clients, by thread.
 pub struct ClientMemory {
     threads: Box<[CachePadded<Account>]>,
     /// The number of threads that were started.
@@ -114,7 +115,7 @@ impl ClientMemory {
         ClientMemory { threads, started: AtomicUsize::new(0), evicted: AtomicU64::new(0) }
     }
 
-    /// Includes the account of a new thread in the sums.
+    /// Includes a newly started thread in the totals.
     pub fn add_thread(&self, thread: usize) {
         self.started.fetch_max(thread + 1, Relaxed);
     }
@@ -131,7 +132,7 @@ impl ClientMemory {
         self.recount(thread, conn, bytes);
     }
 
-    /// Frees the buffers of a client that is disconnected because of a limit, without waiting for its thread.
+    /// Evicts a client to enforce a memory limit. Frees its buffers immediately, without waiting for its thread.
     pub fn evict(&self, thread: usize, conn: &mut Conn) {
         conn.abort();
         self.forget(thread, conn);
@@ -156,7 +157,7 @@ impl ClientMemory {
         conn.counted_bytes = bytes;
     }
 
-    /// Updates all connections of a thread, and the largest buffers of this second.
+    /// Remeasures all connections of a thread, and records the largest buffer sizes for the current second.
     pub fn count_all(&self, thread: usize, state: &mut IoState, now_ms: i64) {
         let mut input_max = 0;
         let mut output_max = 0;
@@ -177,7 +178,7 @@ impl ClientMemory {
         self.accounts().map(|account| account.bytes.get()).sum()
     }
 
-    /// Returns the sizes of the largest query buffer and the largest output buffer of the last seconds.
+    /// Returns the peak query buffer and output buffer sizes over the last `RECENT_SECONDS` seconds.
     pub fn recent_max(&self) -> (u64, u64) {
         let max = |of: fn(&Account) -> &[Counter]| {
             self.accounts().flat_map(|account| of(account)).map(Counter::get).max().unwrap_or(0)
@@ -185,7 +186,7 @@ impl ClientMemory {
         (max(|account| &account.input_max), max(|account| &account.output_max))
     }
 
-    /// Whether the clients have reached the limit. 0 means no limit.
+    /// Whether total client memory usage has reached `limit_bytes`. A limit of 0 means no limit.
     #[inline]
     pub fn is_over(&self, limit_bytes: u64) -> bool {
         limit_bytes > 0 && self.total() >= limit_bytes

@@ -10,14 +10,14 @@ use std::ops::Range;
 
 /// The maximum number of slices in one vectored write: 32 strings, plus the RESP framing around them.
 const MAX_PARTS: usize = 65;
-/// The size of the blocks of a large buffer.
+/// The size of the blocks into which a large output buffer is split.
 const BLOCK_BYTES: usize = 32 * 1024;
 /// Decompression for one socket write stops once this many bytes are buffered.
 const DECODED_BYTES: usize = 64 * 1024;
 /// The largest reply buffer that is reused. An [`Output`] takes ownership of larger ones instead of copying them.
 pub(crate) const REUSED_BYTES_MAX: usize = 1 << 20;
 
-/// Replies that wait for the socket: `pieces`, and then `tail`.
+/// Replies waiting to be written to the socket. `pieces` are sent first, then `tail`.
 ///
 /// **Invariant:** a buffer larger than one block never grows. A growing `Vec` could use twice the memory, and would
 /// keep it until the last byte is sent. A long reply stays in its original buffer, shrunk to fit, until
@@ -26,7 +26,7 @@ pub(crate) const REUSED_BYTES_MAX: usize = 1 << 20;
 pub struct Output {
     /// Non-empty pieces, each freed as soon as it is sent.
     pieces: VecDeque<Piece>,
-    /// The length of all `pieces`.
+    /// The total length of `pieces` in bytes.
     piece_bytes: usize,
     tail: Vec<u8>,
     /// The number of bytes already sent from the first piece, or from `tail` if there are no pieces.
@@ -63,7 +63,8 @@ impl Piece {
         }
     }
 
-    /// Appends the bytes after the first `skipped`: all of a compressed string, and otherwise up to [`DECODED_BYTES`].
+    /// Appends this piece to `out`, omitting its first `skipped` bytes. Copies the whole remainder of a compressed
+    /// string, but at most [`DECODED_BYTES`] of any other piece.
     fn copy_to(&self, out: &mut Vec<u8>, skipped: usize) {
         if let Piece::Shared(SharedString { object, range }) = self
             && let ValueRef::String(string) = ValueRef::of(object)
@@ -88,7 +89,7 @@ impl Piece {
 }
 
 impl Output {
-    /// Returns a buffer, so that replies can be appended. The caller must not change what it contains.
+    /// Returns a buffer to append replies to. The caller must not modify its existing contents.
     pub fn for_appending(&mut self) -> &mut Vec<u8> {
         self.limit_tail();
         &mut self.tail
@@ -169,7 +170,7 @@ impl Output {
         }
     }
 
-    /// Appends whole blocks, and returns the rest. Requires: `tail` is empty.
+    /// Appends as many full blocks as `bytes` contains, and returns the remainder. Requires: `tail` is empty.
     fn push_blocks<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let mut blocks = bytes.chunks_exact(BLOCK_BYTES);
         for block in blocks.by_ref() {
@@ -197,7 +198,7 @@ impl Output {
         }
     }
 
-    /// Returns the number of bytes that were not sent yet.
+    /// Returns the number of unsent bytes.
     #[inline]
     pub fn len(&self) -> usize {
         self.piece_bytes + self.tail.len() - self.sent
@@ -208,12 +209,12 @@ impl Output {
         self.tail.is_empty() && self.pieces.is_empty()
     }
 
-    /// Returns the number of bytes in the buffer. A shared string counts in full until all of it was sent.
+    /// Returns the number of bytes in the buffer. A shared string counts in full until it has been sent completely.
     pub fn held_bytes(&self) -> usize {
         self.len() + if matches!(self.pieces.front(), Some(Piece::Shared(_))) { self.sent } else { 0 }
     }
 
-    /// Returns the bytes that were not sent yet, in parts that are not empty.
+    /// Returns the unsent bytes as non-empty slices.
     fn parts(&self) -> impl Iterator<Item = &[u8]> {
         let mut sent = self.sent;
         let parts = self.pieces.iter().map(Piece::bytes).chain([&self.tail[..]]);
@@ -232,7 +233,7 @@ impl Output {
             self.pieces.pop_front();
         }
         if self.sent == self.tail.len() {
-            // Idle clients need no memory.
+            // Everything has been sent. Free the buffers, so that an idle client uses no memory for them.
             *self = Output::default();
         } else {
             self.limit_tail();
@@ -274,7 +275,8 @@ impl Output {
         Ok(written)
     }
 
-    /// Like [`Output::write_to`], through a temporary buffer. A slow client therefore holds no decoded bytes.
+    /// Like [`Output::write_to`], but decompresses strings into a temporary buffer, so that no decompressed data is
+    /// retained for a slow client.
     #[inline(never)]
     fn write_decoded(&mut self, socket: &mut impl Write, max_bytes: usize) -> io::Result<usize> {
         self.close_tail();

@@ -37,7 +37,7 @@ pub struct QueuedCommand<'a> {
 }
 
 impl Queue {
-    /// Appends a command. Its `large` arguments are shared, and not copied.
+    /// Appends a command. Its `large` arguments are shared rather than copied.
     pub fn push(
         &mut self,
         command: &'static Command,
@@ -91,7 +91,7 @@ impl Queue {
         self.commands.is_empty()
     }
 
-    /// Removes all commands, but keeps the memory.
+    /// Removes all commands, but keeps the allocated capacity.
     pub fn clear(&mut self) {
         self.commands.clear();
         self.ranges.clear();
@@ -99,7 +99,7 @@ impl Queue {
         self.large = LargeArguments::default();
     }
 
-    /// Returns the size of the commands.
+    /// Returns the memory usage of the queued commands in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.commands.len() * size_of::<Entry>()
             + self.ranges.len() * size_of::<Range>()
@@ -111,7 +111,7 @@ impl Queue {
 /// A transaction being queued.
 pub struct Multi {
     queue: Queue,
-    /// A buffer for EXEC, which collects the slots of all keys.
+    /// A scratch buffer in which EXEC collects the slots of all keys.
     places: Vec<DbSlot>,
     /// A command was refused, so EXEC will fail.
     pub(crate) aborted: bool,
@@ -143,8 +143,8 @@ impl Default for Multi {
 const KEPT_BYTES: usize = 16 * 1024;
 
 thread_local! {
-    /// The buffers of the last transaction, for the next one. They belong to the thread, so that idle
-    /// connections need no memory for them.
+    /// The previous transaction's buffers, kept for reuse. They are cached per thread, so that idle connections use no
+    /// memory for them.
     static SPARE: Cell<Option<Box<Multi>>> = const { Cell::new(None) };
 }
 
@@ -161,7 +161,7 @@ impl Multi {
         SPARE.take().unwrap_or_default()
     }
 
-    /// Queues a command that has passed its checks. `flags` are those that apply to these arguments.
+    /// Queues a command that has passed its checks. `flags` are the command's effective flags, given its arguments.
     #[inline]
     pub fn push(
         &mut self,

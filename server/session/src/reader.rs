@@ -1,6 +1,7 @@
 //! Read access to private fields.
 
-/// Defines a public method that returns the field of the same name: a shared reference to it, a copy, or the value of a counter.
+/// Defines a public getter named after a field. The getter returns a shared reference, a copy, or the current value of
+/// an atomic.
 #[macro_export]
 macro_rules! reader {
     (atomic $field:ident: $type:ty) => {

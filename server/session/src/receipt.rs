@@ -1,5 +1,5 @@
-//! Delays the reply to a write until its invalidation messages have been sent. Once the writer has the reply, it may
-//! notify another client, which must no longer use its cached value.
+//! Delays the reply to a write until its client-side caching invalidations have been sent. Once the writing client has
+//! the reply, it may tell another client about the write, and that client must not then use a stale cached value.
 //!
 //! ```text
 //!  the write ─▶ each of its messages has a reference to the receipt ─▶ the message is offered to a socket

@@ -3,9 +3,9 @@
 use crate::output::SharedString;
 use write_log::Cursor;
 
-/// The part of a command that needs the connection.
+/// Work that a command leaves to the IO thread because it needs access to the connection.
 pub enum ConnRequest {
-    /// Makes the client a replica that continues at the cursor.
+    /// Makes the client a replica whose replication stream resumes at this write log cursor.
     Feed(Cursor),
     /// Makes the client a replica that needs a full sync. `needs_length`: the length of the snapshot must be sent
     /// before it. `expects_fullresync`: the replica has sent PSYNC, so it expects `+FULLRESYNC`.
@@ -14,15 +14,16 @@ pub enum ConnRequest {
     Ack { offset: u64, on_disk: Option<u64>, safe: u64 },
     /// Handles SCRIPT DEBUG YES and SYNC.
     Debug,
-    /// Gets another handle for the socket. The client must wait with [`Wait::HandedOver`](super::wait::Wait::HandedOver).
+    /// Passes a second handle to the client's socket to the callback. The client must wait with
+    /// [`Wait::HandedOver`](super::wait::Wait::HandedOver).
     ShareSocket(Box<dyn FnOnce(os::Socket) + Send + Sync>),
-    /// Answers REPLCONF GETACK of the master.
+    /// Answers the master's REPLCONF GETACK.
     AckMaster,
     /// The client has switched to a different user.
     UserChanged,
     /// Splices large strings into the reply, each at the given offset in the reply buffer.
     SendStrings(Vec<(usize, SharedString)>),
-    /// Delays the reply, because the address of the client has sent too many wrong passwords.
+    /// Delays the reply, because too many failed logins have come from the client's address.
     LoginFailed { delay_ms: u64 },
     /// Makes the client wait for the search indexes. The callback receives the reply, and posts it when the wait is
     /// over.
@@ -45,16 +46,17 @@ pub struct ReplicaHandshake {
     pub psync2: bool,
     /// The replica needs only the functions, not the keys.
     pub functions_only: bool,
-    /// A tool that needs only the snapshot, not the writes after it.
+    /// The client is a tool that needs only the snapshot, not the writes after it.
     pub snapshot_only: bool,
-    /// The tool accepts a snapshot even from a replica that is disconnected from its master.
+    /// The client accepts a snapshot even from a replica that is disconnected from its master.
     pub accepts_stale: bool,
-    /// What the replica can read. `None` for Redis 7.0 to 7.4, which cannot be told apart.
+    /// The data format variant that the replica can read. `None` for Redis 7.0 to 7.4, which cannot be told apart.
     pub dialect: Option<persistence::Dialect>,
     pub is_balas: bool,
     /// The replica understands the marker that announces a master's clean shutdown.
     pub knows_stop_mark: bool,
-    /// The replica knows the [marks](protocol::json_rules) of JSON writes.
+    /// The replica understands the [marks](protocol::json_rules) that select Redis or Valkey semantics for a JSON
+    /// write.
     pub reads_json_marks: bool,
     /// The replica has neither save points nor an AOF.
     pub persists_nothing: bool,

@@ -49,8 +49,8 @@ bitflags::bitflags! {
         const SUBSCRIBED = 1 << 14;
         /// The ACL rules of the user do not allow everything.
         const RESTRICTED = 1 << 15;
-        /// The client has not authenticated, but the default user needs no password now. It needed one when
-        /// the client connected.
+        /// The client is accepted without authenticating, because the default user's password requirement was removed
+        /// after the client connected.
         const ACCEPTED_WITHOUT_LOGIN = 1 << 16;
         /// CLIENT TRACKING is on.
         const TRACKING = 1 << 17;
@@ -64,9 +64,11 @@ bitflags::bitflags! {
         const RESERVED = 1 << 20;
         /// The client has a Sentinel-style name, and its user may change this server's role.
         const SENTINEL = 1 << 24;
-        /// The client has accessed keys. Sentinels never do, so it is not treated as one, regardless of its name.
+        /// The client has accessed keys. Sentinels never do, so the client is not treated as a Sentinel, regardless of
+        /// its name.
         const NO_SENTINEL = 1 << 26;
-        /// A command has changed the cluster. nodes.conf must have the change before the reply is sent.
+        /// A command has changed the cluster configuration. The change must be saved to `nodes.conf` before the reply
+        /// is sent.
         const CHANGED_CLUSTER = 1 << 27;
         /// Close with a TCP reset. The client is or was a Sentinel, which would take a graceful close to mean that the
         /// process has exited.
@@ -85,7 +87,8 @@ bitflags::bitflags! {
     }
 }
 
-/// The [flags](SessionFlags) that depend on no other state of a session, so that other crates may [switch](Session::switch) them.
+/// The [flags](SessionFlags) that other crates may [switch](Session::switch) directly, because they are independent of
+/// all other session state.
 #[derive(Clone, Copy)]
 #[repr(u32)]
 pub enum ClientMode {
@@ -114,7 +117,7 @@ pub struct Session {
     pub(crate) user: Option<Arc<User>>,
     /// The [fingerprint](acl::Hash::fingerprint) of the password of the last AUTH.
     password_fingerprint: Option<u32>,
-    /// Counts the connection for its user. `None` before authentication.
+    /// Includes this connection in its user's connection count. `None` before authentication.
     pub(crate) membership: Option<UserConnectionGuard>,
     pub(crate) db: usize,
     pub(crate) resp: Resp,
@@ -133,7 +136,7 @@ pub struct Session {
     pub(crate) last_used_ms: i64,
     pub(crate) last_command: Option<&'static Command>,
     pub(crate) totals: Totals,
-    /// The kind of server that logged the JSON writes that this session replays.
+    /// The kind of server that originally logged the JSON writes replayed by this session.
     json_writer: JsonWriteOrigin,
     pub json_evidence: JsonEvidence,
     /// For each pending JSON write from the master, the mark to apply when logging it. A mark encodes Redis or Valkey
@@ -158,15 +161,16 @@ pub struct Session {
     /// Identifies the keys that were awaiting indexing when the current command arrived, if it had to [wait for
     /// them](crate::Wait::Backlog).
     pub(crate) stale_mark: Option<u64>,
-    /// The offset in the write log after the client's last write, for WAIT and held replies.
+    /// The write log offset after the client's last write. Used by WAIT and to decide when delayed replies can be sent.
     pub(crate) last_write_offset: u64,
-    /// The writes that the new replies must wait for, on a synchronous master.
+    /// With synchronous replication, the writes that replicas must acknowledge before the client's latest replies are
+    /// sent.
     pub(crate) ticket: Ticket,
     /// The options that a replica has sent with REPLCONF.
     replica: Option<Box<ReplicaHandshake>>,
     /// Set if the next script will be debugged.
     debugger: Option<Box<Debugger>>,
-    /// The part of the last command that needs the connection.
+    /// Work that the last command left to the IO thread because it needs access to the connection.
     request: Option<Box<ConnRequest>>,
     /// Earlier replies are waiting in the output buffer of the connection.
     pub(crate) has_queued_output: bool,
@@ -178,7 +182,7 @@ pub struct Session {
     wants_internal_addresses: bool,
 }
 
-/// The error of a command from the AOF, the master, a replica or the source of a migration.
+/// An error returned by a command that came from the AOF, the master, a replica or a slot migration's source node.
 pub struct CommandFailure {
     /// `None` for an unknown command.
     pub command: Option<&'static Command>,
@@ -193,13 +197,13 @@ impl CommandFailure {
     }
 }
 
-/// What a client has sent, received and run since it connected.
+/// A client's traffic and command counters since it connected.
 #[derive(Default)]
 pub(crate) struct Totals {
     pub in_bytes: u64,
     pub out_bytes: u64,
     pub commands: u64,
-    /// The running time of the commands that were slow enough for the slow log.
+    /// The total execution time of the commands that were slow enough for the slow log.
     pub slow_micros: u64,
 }
 
@@ -209,7 +213,7 @@ pub(crate) struct Totals {
 pub struct JsonEvidence {
     /// Whether another server's semantics might have produced a different document.
     pub is_ambiguous: bool,
-    /// Whether the assumed server could not have logged one of the writes.
+    /// Whether any write rules out the assumed server, which could never have logged it.
     pub contradicts_writer: bool,
 }
 
@@ -250,7 +254,7 @@ impl Session {
         Session { flags, ..Session::new(u64::MAX, String::new(), String::new(), now_ms) }
     }
 
-    /// Creates the session that runs the commands which this client sends as the source of a slot migration.
+    /// Creates a session for applying the commands of a slot migration. `self` is the source node's session.
     pub fn for_import(&self, now_ms: i64) -> Session {
         let flags = SessionFlags::AOF_REPLAY | SessionFlags::IMPORT | SessionFlags::AUTHENTICATED;
         let session = Session::new(self.id, self.peer.clone(), self.local.clone(), now_ms);
@@ -280,7 +284,7 @@ impl Session {
     /// Handles RESET. Preserves the flags for the connection type and past activity, and the effects of SCRIPT DEBUG,
     /// CLIENT CAPA and CLIENT IMPORT-SOURCE.
     ///
-    /// Requires: the client does not watch, track, subscribe or monitor.
+    /// Requires: the client has no watched keys or subscriptions, and CLIENT TRACKING and MONITOR are off.
     pub fn reset(&mut self, acl: &Acl) {
         self.flags &= SessionFlags::UNIX_SOCKET
             | SessionFlags::TLS
@@ -297,8 +301,8 @@ impl Session {
         self.ask(ConnRequest::UserChanged);
     }
 
-    /// Returns a copy for another thread that runs a command of this client. It contains everything that
-    /// commands read, but not the state that they change.
+    /// Returns a copy of the session, so that another thread can run a command on this client's behalf. The copy
+    /// contains the state that commands read, but not the state that they modify.
     pub fn copy_for_commands(&self) -> Session {
         Session {
             flags: self.flags,
@@ -324,10 +328,10 @@ impl Session {
         self.flags.intersects(flags)
     }
 
-    /// Returns the length from which it is faster to send a [`SharedString`] than to copy it.
+    /// Returns the minimum length at which sending a [`SharedString`] is faster than copying it.
     #[inline]
     pub fn min_shared_bytes(&self) -> usize {
-        // With TLS, the RESP framing around the string costs extra system calls.
+        // The threshold is higher with TLS, where the RESP framing around the string costs extra system calls.
         if self.is(SessionFlags::TLS) { 128 * 1024 } else { 32 * 1024 }
     }
 
@@ -365,7 +369,7 @@ impl Session {
         *(if attribute == "lib-name" { &mut self.lib_name } else { &mut self.lib_version }) = value;
     }
 
-    /// Begins or continues the handshake of a replica.
+    /// Returns the replica's handshake options, creating them on first use.
     pub fn handshake(&mut self) -> &mut ReplicaHandshake {
         self.replica.get_or_insert_default()
     }
@@ -388,7 +392,7 @@ impl Session {
         self.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
     }
 
-    /// Asks the IO thread to finish the running command.
+    /// Leaves `request` for the IO thread to handle after the current command returns.
     pub fn ask(&mut self, request: ConnRequest) {
         self.request = Some(Box::new(request));
     }
@@ -407,14 +411,16 @@ impl Session {
         }
     }
 
-    /// Must be called when the buffer for replies is truncated to `start`.
+    /// Discards the strings queued after offset `start` of the reply buffer. Must be called when that buffer is
+    /// truncated to `start`.
     pub fn discard_strings_after(&mut self, start: usize) {
         if let Some(ConnRequest::SendStrings(strings)) = self.request.as_deref_mut() {
             strings.truncate(strings.partition_point(|(at, _)| *at <= start));
         }
     }
 
-    /// Returns the length of the strings that [`Session::send_string`] has added after index `start`.
+    /// Returns the total length of the strings that [`Session::send_string`] has queued after offset `start` of the
+    /// reply buffer.
     pub fn string_bytes_after(&self, start: usize) -> usize {
         let Some(ConnRequest::SendStrings(strings)) = self.request.as_deref() else { return 0 };
         strings.iter().rev().take_while(|(at, _)| *at > start).map(|(_, string)| string.range.len()).sum()
@@ -426,7 +432,8 @@ impl Session {
         self.last_write_offset = end.unwrap_or(self.last_write_offset);
     }
 
-    /// Makes the new replies also wait until the in-sync replicas have acknowledged the writes up to `ticket`.
+    /// Delays the client's latest replies at least until the in-sync replicas have acknowledged the writes up to
+    /// `ticket`.
     #[inline]
     pub fn await_commit(&mut self, ticket: Ticket) {
         self.ticket.add(ticket);
@@ -457,7 +464,7 @@ impl Session {
         self.stale_mark = Some(mark);
     }
 
-    /// Adds to [`Session::failures`], unless the client reads its replies.
+    /// Records an error in [`Session::failures`] if this session's replies are discarded.
     #[cold]
     pub fn note_failure(&mut self, command: Option<&'static Command>, error: &protocol::ReplyError) {
         if self.must_obey() || self.is(SessionFlags::REPLICA) {
@@ -492,7 +499,7 @@ impl Session {
         std::mem::take(&mut self.json_marks)
     }
 
-    /// Removes the failures that follow the first `kept` ones.
+    /// Removes and returns all but the first `kept` failures.
     #[inline]
     pub fn take_failures(&mut self, kept: usize) -> Vec<CommandFailure> {
         self.failures.split_off(kept)
@@ -508,8 +515,8 @@ pub struct Waiter {
     pub awaits: BlockedOn,
     /// The keys that it waits for, in database `session.db`.
     pub keys: Vec<Box<[u8]>>,
-    /// The partitions of all keys of the command, each as its first slot, sorted.
+    /// The keyspace partitions that contain the command's keys, in sorted order. Each is identified by its first slot.
     pub places: Vec<DbSlot>,
-    /// The end of the timeout.
+    /// The time at which the command times out, if it has a timeout.
     pub deadline_ms: Option<i64>,
 }

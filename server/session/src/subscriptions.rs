@@ -55,12 +55,12 @@ impl Subscriptions {
         Subscriptions { names: Default::default(), _counter: counter }
     }
 
-    /// Adds a name. Returns false if it exists.
+    /// Adds a channel or pattern. Returns false if the client was already subscribed to it.
     pub(crate) fn add(&mut self, space: SubscriptionKind, name: Arc<[u8]>) -> bool {
         self.names[space as usize].insert(name)
     }
 
-    /// Removes a name. Returns false if it does not exist.
+    /// Removes a channel or pattern. Returns false if the client was not subscribed to it.
     pub(crate) fn remove(&mut self, space: SubscriptionKind, name: &[u8]) -> bool {
         let names = &mut self.names[space as usize];
         names.shrink_if_sparse();

@@ -7,7 +7,7 @@ pub struct TrackingOptions {
     pub opt: Option<TrackingOpt>,
     /// NOLOOP: do not notify this client of its own writes.
     pub no_loop: bool,
-    /// REDIRECT: the client that gets the messages, with its thread.
+    /// REDIRECT: the ID and IO thread of the client that receives the invalidation messages.
     pub redirect: Option<(u64, usize)>,
     pub is_redirect_broken: bool,
     /// CLIENT CACHING was called and applies to the next command.
@@ -23,7 +23,7 @@ pub enum TrackingOpt {
 }
 
 impl TrackingOptions {
-    /// Whether the keys that the client reads now must be remembered.
+    /// Whether the keys read by the current command must be tracked.
     pub fn remembers(&self) -> bool {
         let is_wanted = match self.opt {
             Some(TrackingOpt::In) => self.caching,
@@ -33,7 +33,8 @@ impl TrackingOptions {
         is_wanted && !self.is_broadcast
     }
 
-    /// Ends the effect of CLIENT CACHING after one command or one transaction. CLIENT commands do not count.
+    /// Clears CLIENT CACHING after one command or one transaction. CLIENT subcommands (`is_of_client`) leave it in
+    /// effect.
     pub(crate) fn end_command(&mut self, is_queueing: bool, is_of_client: bool) {
         self.caching &= is_queueing || is_of_client;
     }

@@ -8,12 +8,13 @@
 
 use std::collections::VecDeque;
 
-/// The log offset that must be committed before a reply or message is sent. The default ticket waits for nothing.
+/// The write log offset that must be committed (acknowledged by the in-sync replicas) before a reply or message is
+/// sent. The default ticket waits for nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ticket {
     pub offset: u64,
-    /// The value of the `store::Commits` term counter when the ticket was issued. Offsets are comparable only within
-    /// one term.
+    /// The term in which the ticket was issued. A term is one uninterrupted period as master (see `store::Commits`).
+    /// Offsets are comparable only within one term.
     pub term: u32,
     /// The reply confirms a write, so `min-sync-replicas` applies.
     pub confirms_write: bool,
@@ -41,7 +42,7 @@ impl Ticket {
     }
 }
 
-/// The tickets of a connection's output.
+/// The tickets that a connection's pending output is waiting for.
 #[derive(Default)]
 pub struct UncommittedOutput {
     /// Each ticket with the output position at which it starts to apply, on the same scale as `sent_bytes`.
@@ -73,7 +74,7 @@ impl UncommittedOutput {
         self.tickets.pop_front();
     }
 
-    /// Returns how much output may be sent.
+    /// Returns how many bytes of output may be sent now, or `usize::MAX` if nothing is held back.
     #[inline]
     pub fn free_bytes(&self) -> usize {
         self.tickets.front().map_or(usize::MAX, |(at, _)| (at - self.sent_bytes) as usize)

@@ -7,7 +7,7 @@ use config::Identity;
 use os::one_line;
 use protocol::Argv;
 
-/// The information about one connection.
+/// A read-only view of one connection.
 pub struct ClientView<'a> {
     pub session: &'a Session,
     /// `None` for the client that runs the command.
@@ -20,7 +20,7 @@ impl<'a> ClientView<'a> {
         ClientView { session, conn: None, held: ConnMemoryUsage::asking(session, 0, 0) }
     }
 
-    /// Returns the information about the client that runs the command `argv`.
+    /// Returns a view of the calling client, which is running the command `argv`.
     pub fn asking(session: &'a Session, argv: Argv<'_>) -> ClientView<'a> {
         let mut query = Vec::new();
         protocol::reply::write_command(&mut query, argv.iter());
@@ -44,7 +44,7 @@ impl<'a> ClientView<'a> {
         if self.conn.is_some() { (now_ms - self.session.last_used_ms).max(0) / 1000 } else { 0 }
     }
 
-    /// Returns a letter for each capability of CLIENT CAPA.
+    /// Returns the `capa` field of CLIENT LIST: one letter per capability.
     pub fn capabilities(&self) -> &'static str {
         if self.session.is(SessionFlags::FOLLOWS_REDIRECTS) { "r" } else { "" }
     }
@@ -56,8 +56,8 @@ impl<'a> ClientView<'a> {
         line
     }
 
-    /// Appends the client's CLIENT LIST line. Depending on `identity`, it has Valkey's fields or exactly Redis 7.2's,
-    /// because older clients reject unknown fields.
+    /// Appends the client's CLIENT LIST line. Valkey's extra fields are included only if the server identifies as
+    /// Valkey. Otherwise, the fields match Redis 7.2 exactly, because older clients reject unknown fields.
     pub fn append_line(&self, now_ms: i64, identity: Identity, out: &mut String) {
         let s = self.session;
         let held = &self.held;
@@ -111,7 +111,7 @@ impl<'a> ClientView<'a> {
         }
     }
 
-    /// Returns a letter for each flag.
+    /// Returns the `flags` field of CLIENT LIST: one letter per flag.
     pub fn flags(&self) -> String {
         let s = self.session;
         let waits = self.conn.is_some_and(Conn::is_waiting);
@@ -155,8 +155,7 @@ impl LineWriter<'_> {
     }
 }
 
-/// Returns the client that gets the invalidation messages of this one: 0 without a redirection, -1 without
-/// tracking.
+/// Returns the ID of the session's CLIENT TRACKING REDIRECT target, 0 if there is none, or -1 if tracking is off.
 pub fn redirect(session: &Session) -> i64 {
     session.tracking.as_ref().map_or(-1, |options| options.redirect.map_or(0, |(client, _)| client as i64))
 }

@@ -20,23 +20,26 @@ pub enum Wait {
     /// The command is [paused](super::holds), for example by CLIENT PAUSE. Afterwards, it runs as if it had just
     /// arrived.
     Unpaused,
-    /// The node cannot serve, lacks the lease of its in-sync replicas, or waits for a load balancer to notice a failover.
-    /// Afterwards, the command runs as if it had just arrived.
+    /// The node is temporarily unable to serve, lacks a lease (time-limited permission to act as master) from its
+    /// in-sync replicas, or is waiting for a load balancer to notice a failover. Afterwards, the command runs as if it
+    /// had just arrived.
     Stalled,
-    /// The command needs exclusive access, and then runs again. It has not changed anything.
+    /// The command must be retried with exclusive access. It has not changed anything yet.
     Exclusive,
     /// The client is blocked on the keys of its [`Waiter`](crate::Waiter). The thread that makes a key ready runs the
     /// command and sends the reply.
     Keys,
     /// The client's user has exceeded a rate limit, such as `limit:ops=…`. Afterwards, the next command runs.
     Delayed,
-    /// The client has sent a wrong password, and gets the reply later.
+    /// The client sent a wrong password, so its error reply is delayed.
     LoginFailed,
-    /// Another thread uses the client's socket until the connection ends: the script debugger, or the import of slots.
+    /// Another thread has taken over the client's socket until the connection closes, for script debugging or a slot
+    /// import.
     HandedOver,
     /// The command's slot is being handed over. The command is retried once `Holds::slot_changes` exceeds `changes`.
     SlotHeld { changes: u64 },
-    /// A write lacks memory that pending compression may free. Afterwards, the command runs as if it had just arrived.
+    /// There is not enough memory for a write, but pending compression may free some. Afterwards, the command runs as
+    /// if it had just arrived.
     Compression,
     /// Another thread runs the search, and sends the reply.
     Search,
@@ -46,7 +49,8 @@ pub enum Wait {
     /// Another thread indexes the keys that a transaction or script would search. Afterwards, the command runs as if it had just
     /// arrived.
     Backlog,
-    /// A wait for replicas has been ended with an error, which is in the mailbox. Nothing else can end it any more.
+    /// A wait for replicas has failed, and the error reply is already in the thread's mailbox. Only that reply can
+    /// unblock the client.
     Answered,
 }
 
@@ -66,7 +70,7 @@ impl Wait {
         matches!(self, Wait::Replicas { offset, .. } if *offset != u64::MAX)
     }
 
-    /// Whether the command runs from its beginning after the wait.
+    /// Whether the command is retried from the start after the wait.
     fn repeats_command(&self) -> bool {
         matches!(
             self,
@@ -79,7 +83,7 @@ impl Wait {
         )
     }
 
-    /// Whether a `search` thread is working for the client, and will end the wait by mail.
+    /// Whether a `search` thread is working for the client, and will end the wait with a message to its IO thread.
     pub fn is_for_search(&self) -> bool {
         matches!(self, Wait::Search | Wait::Backlog)
     }
@@ -95,7 +99,7 @@ impl Wait {
         !self.repeats_command() && !matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::Indexing)
     }
 
-    /// Whether nothing is read from the client's socket meanwhile.
+    /// Whether reading from the client's socket is suspended during the wait.
     pub fn stops_reading(&self) -> bool {
         matches!(
             self,
@@ -107,7 +111,7 @@ impl Wait {
 /// The condition of WAITAOF: the writes must be in the AOF.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AofRequirement {
-    /// This node's AOF must have them, too.
+    /// Whether the writes must also be in this node's own AOF.
     pub own: bool,
 }
 

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use protocol::Argv;
 use std::collections::VecDeque;
 
-/// One of the logs.
+/// Selects one of the three command logs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogKind {
     Slow,
@@ -28,7 +28,7 @@ impl LogKind {
 pub struct Entry {
     pub id: i64,
     pub unix_seconds: i64,
-    /// Microseconds in the slow log, and bytes in the others.
+    /// The duration in microseconds for the slow log, or the size in bytes for the large request and large reply logs.
     pub amount: u64,
     pub args: Vec<Vec<u8>>,
     pub peer: String,
@@ -42,7 +42,7 @@ struct Log {
     entries: VecDeque<Entry>,
 }
 
-/// The logs of all kinds.
+/// One log per `LogKind`.
 #[derive(Default)]
 pub struct CommandLog([Mutex<Log>; 3]);
 
@@ -76,13 +76,13 @@ impl CommandLog {
         self.0[kind as usize].lock().entries = VecDeque::new();
     }
 
-    /// Calls `read` with the entries of a log. The latest comes first.
+    /// Calls `read` with the entries of a log, newest first.
     pub fn read<R>(&self, kind: LogKind, read: impl FnOnce(&VecDeque<Entry>) -> R) -> R {
         read(&self.0[kind as usize].lock().entries)
     }
 }
 
-/// Returns the arguments of an entry: without secrets, and limited in number and length.
+/// Returns the arguments to log, with secrets redacted and the configured count and length limits applied.
 fn trimmed(settings: &Settings, argv: Argv<'_>, secrets: &[usize]) -> Vec<Vec<u8>> {
     let args_max = settings.slowlog_entry_max_args;
     let bytes_max = settings.slowlog_entry_max_arg_bytes;

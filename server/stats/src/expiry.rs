@@ -8,15 +8,15 @@ use std::time::Duration;
 
 /// The weight of the latest cycle in the moving average of the expired fraction, as in Redis.
 const STALE_WEIGHT: f64 = 0.05;
-/// The weight of the last cycle in the average time to live.
+/// The weight of the latest cycle in the moving average of the TTL.
 const TTL_WEIGHT: f64 = 0.1;
 
-/// The keys with an expiry that one cycle has visited.
+/// Statistics on the volatile keys visited by one expire cycle.
 #[derive(Default)]
 pub struct ExpirySample {
     met: usize,
     expired: usize,
-    /// By database, the number of keys that have not expired, and their total time to live.
+    /// For each database, the number of visited keys that had not expired, and the sum of their TTLs in milliseconds.
     alive: BTreeMap<usize, (usize, u128)>,
 }
 
@@ -40,7 +40,7 @@ impl ExpirySample {
 pub struct Totals {
     /// The moving average of the fraction of visited keys that had expired.
     pub stale_share: f64,
-    /// The number of cycles that ended because their time was used up.
+    /// The number of cycles that hit their time limit.
     pub time_cap_reached: u64,
     pub time: Duration,
 }
@@ -50,7 +50,7 @@ pub struct ExpiryStats {
     totals: Mutex<Totals>,
     /// The moving average of the time to live, for the databases with keys that expire.
     ttl_ms: Mutex<BTreeMap<usize, f64>>,
-    /// The number of hash fields that have expired, whether a command or the cycle has removed them.
+    /// The number of expired hash fields, whether removed lazily by a command or by the expire cycle.
     fields: AtomicU64,
 }
 

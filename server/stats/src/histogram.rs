@@ -19,11 +19,11 @@ const PER_DOUBLING: u64 = 128;
 /// Longer durations are clamped to this value.
 const MAX_NANOS: u64 = 1_000_000_000;
 const BUCKETS: usize = bucket_of(MAX_NANOS) + 1;
-/// The number of buckets that are created together.
+/// The number of buckets that are allocated together.
 const PER_GROUP: usize = 128;
 
-/// The histogram of one command on one thread. Groups of buckets are allocated on first use, because all of them would
-/// take 24 KB.
+/// The histogram of one command on one thread. Groups of buckets are allocated on first use, because a fully allocated
+/// histogram takes 24 KB.
 #[derive(Default)]
 pub struct Histogram {
     groups: Box<[OnceLock<Box<Group>>; BUCKETS.div_ceil(PER_GROUP)]>,
@@ -48,15 +48,16 @@ fn empty_group() -> Box<Group> {
     })
 }
 
-/// Returns the bucket for a time.
+/// Returns the bucket index for a duration.
 const fn bucket_of(nanos: u64) -> usize {
     // The width of the bucket is 2^shift.
     let shift = (nanos | PER_DOUBLING).ilog2() - PER_DOUBLING.ilog2();
-    // From 128 ns on, `nanos >> shift` is between 128 and 255, so each shift has the next 128 buckets.
+    // From 128 ns up, `nanos >> shift` is between 128 and 255, so each value of `shift` maps to its own run of 128
+    // buckets.
     (shift as u64 * PER_DOUBLING + (nanos >> shift)) as usize
 }
 
-/// Returns the longest time that belongs to a bucket, in nanoseconds.
+/// Returns a bucket's inclusive upper bound in nanoseconds.
 fn longest_in(bucket: usize) -> u64 {
     let bucket = bucket as u64;
     let shift = (bucket / PER_DOUBLING).saturating_sub(1);
@@ -65,7 +66,7 @@ fn longest_in(bucket: usize) -> u64 {
 }
 
 impl Histogram {
-    /// Counts `count` calls that took this time.
+    /// Records `count` calls that each took `nanos`.
     #[inline]
     pub fn add(&self, nanos: u64, count: u64) {
         let bucket = bucket_of(nanos.min(MAX_NANOS));
@@ -83,7 +84,7 @@ impl Histogram {
 
 /// The sum of the histograms of several threads.
 pub struct Distribution {
-    /// The buckets that are not empty, in their order, with their counts.
+    /// The index and count of each non-empty bucket, in ascending index order.
     counts: Vec<(usize, u64)>,
     total: u64,
 }
@@ -118,10 +119,11 @@ impl Distribution {
         rows
     }
 
-    /// Returns rows with a time in microseconds, and how many calls took at most this time.
+    /// Returns the cumulative distribution. Each row holds a duration in microseconds and the number of calls that took
+    /// at most that long.
     ///
-    /// There is a row for each power of two, from 1024 ns on. As in Redis, a row includes the whole bucket to which the
-    /// power of two belongs, so its time is the longest one in this bucket.
+    /// There is one row per power of two, starting at 1024 ns. As in Redis, a row includes the whole bucket that
+    /// contains the power of two, so the row's duration is that bucket's upper bound.
     pub fn all_doublings(&self) -> Vec<(u64, u64)> {
         let mut rows = Vec::new();
         let mut calls = 0;
@@ -141,7 +143,7 @@ impl Distribution {
         rows
     }
 
-    /// Returns a percentile in nanoseconds: the given percentage of calls did not take longer.
+    /// Returns the latency at `percentile` (0 to 100) in nanoseconds.
     pub fn percentile(&self, percentile: f64) -> u64 {
         let mut left = ((percentile / 100.0 * self.total() as f64 + 0.5) as u64).max(1);
         for &(bucket, count) in &self.counts {

@@ -15,7 +15,7 @@ pub struct Traffic {
     pub misses: u64,
     pub net_in_bytes: u64,
     pub net_out_bytes: u64,
-    /// Error replies, without redirects.
+    /// The number of error replies, excluding redirects.
     pub errors: u64,
     pub evictions: u64,
     pub cpu_micros: u64,
@@ -39,7 +39,8 @@ pub struct LoadSample {
 }
 
 impl LoadSample {
-    /// Returns the increase of a counter per second. A counter that has decreased was reset, and counts from 0.
+    /// Returns a counter's per-second rate since `earlier`. If the counter has decreased, it is assumed to have been
+    /// reset to 0.
     pub fn rate_since(&self, earlier: &LoadSample, counter: fn(&Traffic) -> u64) -> f64 {
         let (before, after) = (counter(&earlier.traffic), counter(&self.traffic));
         let elapsed_ms = (self.steady_ms - earlier.steady_ms).max(1);
@@ -51,7 +52,7 @@ impl LoadSample {
 pub struct History(Mutex<VecDeque<LoadSample>>);
 
 impl History {
-    /// Must be called every [`HISTORY_PERIOD_MS`].
+    /// Adds a sample, dropping the oldest if the history is full. Must be called every [`HISTORY_PERIOD_MS`].
     pub fn record(&self, reading: LoadSample) {
         let mut readings = self.0.lock();
         if readings.len() == READINGS_MAX {

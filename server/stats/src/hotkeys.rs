@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 pub struct Options {
     pub by_cpu: bool,
     pub by_net: bool,
-    /// How many keys are shown.
+    /// The number of top keys to report.
     pub count: usize,
     pub duration_ms: Option<i64>,
     /// One in `sample_ratio` commands is sampled.
@@ -108,7 +108,7 @@ impl HotKeys {
         self.is_running.load(Relaxed)
     }
 
-    /// Returns the recording. Stops it first if its duration has ended.
+    /// Locks and returns the recording, stopping it first if its duration has elapsed.
     pub fn recording(&self, now_ms: i64) -> MutexGuard<'_, Option<Recording>> {
         let mut guard = self.recording.lock();
         if let Some(recording) = guard.as_mut().filter(|recording| recording.is_running())
@@ -125,7 +125,7 @@ impl HotKeys {
         self.is_running.store(false, Relaxed);
     }
 
-    /// Replaces the recording.
+    /// Starts a new recording, discarding any previous one.
     pub fn start(&self, options: Options, now_ms: i64, seed: u64) {
         let mut guard = self.recording.lock();
         *guard = Some(Recording {
@@ -150,7 +150,7 @@ impl HotKeys {
         running.map(|recording| self.end(recording, now_ms)).is_some()
     }
 
-    /// Removes the recording. Returns false, and keeps it, if it is running.
+    /// Discards the recording. Does nothing and returns false if it is still running.
     pub fn reset(&self, now_ms: i64) -> bool {
         let mut guard = self.recording(now_ms);
         guard.take_if(|recording| !recording.is_running());

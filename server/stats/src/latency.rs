@@ -86,7 +86,8 @@ impl Latency {
         self.events.lock().iter().map(|(event, series)| (*event, series.clone())).collect()
     }
 
-    /// Removes the samples of one event, or of all. Returns the number of events that had samples.
+    /// Removes the samples of `event`, or of all events if it is `None`. Returns the number of events whose samples
+    /// were removed.
     pub fn reset(&self, event: Option<Event>) -> usize {
         let mut events = self.events.lock();
         let before = events.len();

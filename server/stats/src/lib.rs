@@ -35,7 +35,7 @@ pub struct Counter(AtomicU64);
 impl Counter {
     #[inline]
     pub fn add(&self, n: u64) {
-        // There is only one writer, so no atomic instruction is necessary.
+        // There is only one writer, so an atomic read-modify-write is unnecessary.
         self.0.store(self.0.load(Ordering::Relaxed) + n, Ordering::Relaxed);
     }
 
@@ -67,11 +67,11 @@ pub struct CommandStats {
     pub nanos: Counter,
     pub rejected: Counter,
     pub failed: Counter,
-    /// The distribution of running times. Created with the first call.
+    /// The latency histogram, allocated on first use.
     times: OnceLock<Histogram>,
 }
 
-/// The duration of a thread's cycles: batches of commands, or iterations of `cron`.
+/// Statistics on a thread's cycles. A cycle is one batch of commands, or one iteration of the `cron` thread.
 #[derive(Default)]
 pub struct CycleStats {
     pub count: Counter,
@@ -104,7 +104,7 @@ pub struct ThreadStats {
     /// The counters of commands, by [`Command::id`](command_table::Command::id).
     pub commands: Box<[CommandStats]>,
     pub processed: Counter,
-    /// The commands that were refused before they ran. It is never reset.
+    /// The number of commands rejected before execution. It is never reset.
     pub refused: Counter,
     pub hits: Counter,
     pub misses: Counter,
@@ -130,7 +130,8 @@ pub struct ThreadStats {
     pub aof_nanos: Counter,
     /// The time that an IO thread has spent working rather than polling, with `io-threads auto`. It is never reset.
     pub busy_nanos: Counter,
-    /// The number of commands that have needed exclusive access, or would have with several threads. It is never reset.
+    /// The number of commands that needed exclusive access, or would have needed it with multiple IO threads. It is
+    /// never reset.
     pub exclusive_needs: Counter,
     /// The time that commands have spent waiting for or holding exclusive access. It is never reset.
     pub exclusive_nanos: Counter,
@@ -195,9 +196,9 @@ pub struct Stats {
     pub unexpected_errors: AtomicU64,
     /// The number of RESTORE payloads validated.
     pub checked_payloads: AtomicU64,
-    /// The number of snapshots that were begun.
+    /// The number of snapshots started.
     pub snapshots: AtomicU64,
-    /// How long commands had to wait while the last snapshot began.
+    /// How long commands were paused to start the last snapshot.
     pub snapshot_pause_micros: AtomicU64,
     /// The number of consecutive failed AOF rewrites.
     pub failed_rewrites: AtomicU64,
@@ -232,7 +233,7 @@ const OWN_ERROR_CODES: &str = "ERR WRONGTYPE MOVED ASK TRYAGAIN CROSSSLOT CLUSTE
     NOREPLICAS LOADING BUSY MISCONF OOM NOAUTH NOPERM WRONGPASS NOSCRIPT NOGROUP BUSYGROUP BUSYKEY EXECABORT";
 
 impl Stats {
-    /// Creates the counters of a thread.
+    /// Creates and registers the counters for a thread.
     pub fn thread(&self) -> Arc<ThreadStats> {
         let stats = Arc::new(ThreadStats::unlisted());
         stats.tracks_times.store(self.tracks_times.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -245,7 +246,7 @@ impl Stats {
         self.threads.lock().iter().map(|thread| counter(thread).get()).sum()
     }
 
-    /// Returns the calls, the running time in nanoseconds, and the rejected and failed calls of a command.
+    /// Returns a command's totals as `[calls, nanoseconds, rejected calls, failed calls]`.
     pub fn command(&self, id: usize) -> [u64; 4] {
         self.threads.lock().iter().fold([0; 4], |sums, thread| {
             let CommandStats { calls, nanos, rejected, failed, .. } = &thread.commands[id];
@@ -259,7 +260,7 @@ impl Stats {
         self.threads.lock().iter().for_each(|thread| thread.tracks_times.store(on, Ordering::Relaxed));
     }
 
-    /// Returns the distribution of a command's running times; `None` if there are none.
+    /// Returns a command's latency distribution, or `None` if no latencies have been recorded.
     pub fn times(&self, id: usize) -> Option<Distribution> {
         let threads = self.threads.lock();
         let mut counted = threads.iter().filter_map(|thread| thread.commands[id].times.get()).peekable();
@@ -272,7 +273,7 @@ impl Stats {
         self.threads.lock().iter().map(|thread| counter(thread).get()).max().unwrap_or(0)
     }
 
-    /// Records the beginning of a snapshot, for which commands had to wait.
+    /// Records the start of a snapshot. `pause` is how long commands were paused for it.
     pub fn count_snapshot(&self, pause: Duration) {
         self.snapshots.fetch_add(1, Ordering::Relaxed);
         self.snapshot_pause_micros.store(pause.as_nanos().div_ceil(1000) as u64, Ordering::Relaxed);

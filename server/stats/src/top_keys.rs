@@ -1,7 +1,8 @@
 //! Finds the keys with the largest totals in a sequence of (key, amount) pairs, using bounded memory.
 //!
-//! This is the algorithm of Misra and Gries, with weights. When the table is full, the median weight is subtracted from
-//! all keys, and those without weight are removed. A key with more than a thousandth of the total is never lost.
+//! This is the weighted Misra-Gries algorithm. Once `KEYS_MAX` keys are tracked, the median weight is subtracted from
+//! every key, and keys whose weight drops to zero are removed. A key that accounts for more than a thousandth of the
+//! total is never lost.
 
 use foldhash::HashMap;
 use std::cmp::Reverse;
@@ -12,7 +13,7 @@ const KEYS_MAX: usize = 2048;
 const KEY_BYTES_MAX: usize = 1024;
 
 struct Tally {
-    /// The sum since the key was last added to the table.
+    /// The sum of the key's amounts since it was last inserted.
     sum: u64,
     /// `sum` minus the medians subtracted so far.
     weight: u64,
@@ -46,7 +47,7 @@ impl TopKeys {
         });
     }
 
-    /// Returns at most `count` keys with their sums, the greatest first.
+    /// Returns the top `count` keys with their sums, in descending order.
     pub fn top(&self, count: usize) -> Vec<(&[u8], u64)> {
         let mut keys: Vec<_> = self.tallies.iter().map(|(key, tally)| (&**key, tally.sum)).collect();
         keys.sort_unstable_by_key(|(key, sum)| (Reverse(*sum), *key));

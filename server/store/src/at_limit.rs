@@ -4,7 +4,7 @@ use crate::Dataset;
 use config::Settings;
 use keyspace::evict::Policy;
 
-/// Whether `bytes` are more than a limit. As for `maxmemory`, 0 means no limit.
+/// Whether `bytes` exceeds `limit_bytes`. As with `maxmemory`, a limit of 0 means no limit.
 #[inline]
 pub fn exceeds(bytes: u64, limit_bytes: u64) -> bool {
     limit_bytes > 0 && bytes > limit_bytes
@@ -47,8 +47,8 @@ impl Dataset {
         }
     }
 
-    /// Whether there is memory for a restore's writes. A restore never evicts keys, and is rejected before other
-    /// clients would have to evict.
+    /// Whether there is enough memory to continue restoring a backup. A restore never evicts keys, and its writes are
+    /// rejected before they would force other clients' commands to evict.
     pub fn has_room_for_restore(&self, settings: &Settings) -> bool {
         let counted_bytes = self.certainly_counted_bytes().saturating_sub(self.restore.own_spare_bytes());
         !exceeds(counted_bytes, settings.maxmemory_bytes) && !self.lacks_room_for(0)

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
-/// A slow run of a script or function.
+/// A running script or function that has exceeded `busy-reply-threshold`.
 pub struct SlowScript {
     /// The SHA1 of a script or the name of a function.
     name: String,
@@ -20,7 +20,7 @@ pub struct SlowScript {
     /// The script has run a write command, so killing it would break its atomicity.
     wrote: AtomicBool,
     killed: AtomicBool,
-    /// The command that runs it.
+    /// The command that invoked the script.
     argv: ArgVec,
     started: Instant,
 }
@@ -49,7 +49,7 @@ impl SlowScript {
 pub struct SlowScripts {
     count: AtomicUsize,
     runs: Mutex<Vec<Arc<SlowScript>>>,
-    /// The process is about to end without saving: all scripts must stop and log nothing.
+    /// The process is about to exit without saving, so all scripts must stop without propagating their writes.
     ending: AtomicBool,
 }
 
@@ -80,18 +80,18 @@ impl SlowScripts {
         self.ending.load(Ordering::Relaxed)
     }
 
-    /// Returns the run that started first.
+    /// Returns the longest-running slow script.
     pub fn oldest(&self) -> Option<Arc<SlowScript>> {
         self.runs.lock().iter().min_by_key(|run| run.started).cloned()
     }
 
-    /// Returns the error for commands that would have to wait.
+    /// Returns the BUSY error for commands that would have to wait for a slow script.
     pub fn refusal(&self) -> ReplyError {
         let is_eval = self.oldest().is_none_or(|run| run.is_eval);
         os::identity::naming_server(if is_eval { SLOW_SCRIPT } else { SLOW_FUNCTION })
     }
 
-    /// Kills a slow run, for SCRIPT KILL (`eval`) or FUNCTION KILL.
+    /// Kills one slow script. `eval` is true for SCRIPT KILL and false for FUNCTION KILL.
     pub fn kill(&self, eval: bool) -> Result<(), ReplyError> {
         let runs = self.runs.lock();
         let mut error = NOT_BUSY;

@@ -90,7 +90,7 @@ impl Dataset {
         self.send_invalidations(&mut effects.tracked);
     }
 
-    /// Records a change of each slot of `db` that has keys.
+    /// Reports `change` for every non-empty slot of `db`.
     ///
     /// Requires: no slot is locked.
     pub(crate) fn record_database(

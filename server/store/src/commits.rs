@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 use threads::ExclusiveProof;
 use write_log::WriteLog;
 
-/// The committed offset while there are no replicas to wait for.
+/// The value of the committed offset when there are no replicas to wait for, so that every write counts as committed.
 pub const EVERYTHING: u64 = u64::MAX;
 
 /// Whether the writes of a ticket are committed.
@@ -40,9 +40,9 @@ pub struct Commits {
     lacks_replicas: AtomicBool,
     /// Incremented whenever a ticket's status may have changed.
     version: AtomicU64,
-    /// The end of the log at the beginning of the term.
+    /// The write log's end offset when the current term began.
     began_at: AtomicU64,
-    /// The offset after the last write that may have changed any slot.
+    /// The offset after the last write that was not confined to a known slot.
     all_slots: AtomicU64,
     /// The offset after the last write to each slot, in any database. It is set and read while the slot is locked.
     by_slot: OnceLock<Box<[AtomicU64]>>,
@@ -99,7 +99,7 @@ impl Commits {
         self.version.load(SeqCst)
     }
 
-    /// Returns how many bytes of this term are not committed.
+    /// Returns the number of log bytes written in this term but not yet committed.
     pub fn pending_bytes(&self, log: &WriteLog) -> u64 {
         log.end().saturating_sub(self.committed.load(Relaxed).max(self.began_at.load(Relaxed)))
     }
@@ -153,7 +153,8 @@ impl Commits {
     /// Updates the committed offset. `progress` holds the offset that all awaited replicas have reached, and whether
     /// they satisfy `min-sync-replicas`. It is `None` on an asynchronous master or a replica.
     ///
-    /// Requires: only one thread calls this at a time, and with exclusive access if the master becomes synchronous.
+    /// Requires: only one thread calls this at a time. A call that makes the master synchronous also needs exclusive
+    /// access.
     pub fn advance(&self, log: &WriteLog, progress: Option<(u64, bool)>) {
         let (reached, are_enough) = progress.unwrap_or((EVERYTHING, true));
         debug_assert!(
@@ -161,7 +162,8 @@ impl Commits {
             "{reached} is committed before it is written"
         );
         let raise = |offset: &AtomicU64, reached: u64| {
-            // Writes made while there was no replica to wait for have already been acknowledged.
+            // If there was no replica to wait for until now, start from the end of the log: all earlier writes have
+            // already been acknowledged to clients.
             let before = Some(offset.load(SeqCst)).filter(|before| *before != EVERYTHING);
             offset.store(before.unwrap_or_else(|| log.end()).max(reached), SeqCst);
         };

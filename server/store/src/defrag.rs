@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// Commands help above this debt.
+/// The debt above which commands run defragmentation steps themselves.
 const MAX_DEBT: usize = 8192;
 /// The cap on `active-defrag-max-scan-fields`, because a step blocks commands on the same core or slot.
 const MAX_STEP_BLOCKS: usize = 32;
@@ -23,8 +23,8 @@ const MAX_STEP_BLOCKS: usize = 32;
 pub struct Defrag {
     /// Locked during a step. A thread holding this lock may block only on `history`.
     pass: Mutex<Option<DefragPass>>,
-    /// The percentage of a core that the running pass may use, or 0 if there is none. Padded because every command
-    /// reads it.
+    /// The percentage of a core that the running pass may use, or 0 if no pass is running. Cache-padded because every
+    /// command reads it.
     cpu_percent: CachePadded<AtomicU32>,
     help: Mutex<DefragAssist>,
     debt: AtomicUsize,
@@ -43,7 +43,7 @@ struct History {
 /// Defragmentation metrics for INFO.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct DefragMetrics {
-    /// The share of a core that the running pass may use. 0 if there is none.
+    /// The percentage of a core that the running pass may use, or 0 if no pass is running.
     pub cpu_percent: u32,
     pub tally: DefragCounts,
     /// The duration of the running pass.
@@ -75,7 +75,7 @@ impl Defrag {
         self.cpu_percent.store(0, Relaxed);
     }
 
-    /// Returns the share of a core that the running pass may use, or 0 if there is none.
+    /// Returns the percentage of a core that the running pass may use, or 0 if no pass is running.
     #[inline]
     pub fn cpu_percent(&self) -> u32 {
         self.cpu_percent.load(Relaxed)
@@ -103,7 +103,8 @@ impl Defrag {
         evicted_keys.saturating_sub(self.evicted_keys.fetch_max(evicted_keys, Relaxed)) as usize
     }
 
-    /// Adds `removed_keys` to the debt, and defragments for a limited time if the debt exceeds `MAX_DEBT`.
+    /// Increases the debt in proportion to `removed_keys`, and defragments for a limited time if the debt exceeds
+    /// `MAX_DEBT`.
     #[inline(never)]
     pub(crate) fn help(&self, removed_keys: usize, keyspace: &Keyspace, settings: &Settings) {
         let help = *self.help.lock();

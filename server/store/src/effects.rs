@@ -22,12 +22,12 @@ pub(crate) enum ChangeKind {
     Removed,
 }
 
-/// Write access of the running command to a key.
+/// A record that the running command accessed a key for writing.
 pub(crate) struct WriteAccess {
     pub db: usize,
     pub key: Box<[u8]>,
-    /// The value of [`Effects::dirty`] at the time of the access. If it is unchanged, the command has not yet counted a
-    /// change.
+    /// The value of [`Effects::dirty`] at the time of the access. While the two are equal, the command has counted no
+    /// change since the access.
     pub dirty_before: u64,
     pub kind: ChangeKind,
     /// The command has set the key's LRU/LFU bits explicitly.
@@ -41,7 +41,7 @@ pub struct Publication {
     pub is_shard: bool,
 }
 
-/// The effects of one command or transaction. Each thread reuses one value for all its commands.
+/// The effects of one command or transaction. Each thread reuses one instance for all its commands.
 #[derive(Default)]
 pub struct Effects {
     /// The number of changes. Save points count them, and a command without changes is not logged.
@@ -55,13 +55,13 @@ pub struct Effects {
     appended_bytes: usize,
     /// The slot that the last transaction or script has used, for CLUSTER SLOT-STATS.
     slot: Option<Slot>,
-    /// The reply to the last transaction can depend on keys.
+    /// Whether the last transaction's reply may depend on data in the keyspace.
     queue_shows_data: bool,
     /// The commands to be logged, in RESP.
     stream: Vec<u8>,
     /// Ranges of `stream` meant only for the AOF or only for replicas, and the insertion points of large arguments.
     parts: Vec<(Range<usize>, Part)>,
-    /// The readers of the log that get the commands added from now on.
+    /// The destination of subsequently logged commands: the AOF, replicas or both.
     audience: Audience,
     /// The large arguments of the command, or of the transaction's commands.
     pub(crate) large: LargeArguments,
@@ -71,12 +71,12 @@ pub struct Effects {
     follow_up: Range<usize>,
     /// The databases of the first and the last command in `stream`.
     databases: Option<(usize, usize)>,
-    /// The command is not logged as it was sent.
+    /// Whether the original command is left out of the log, because it was rewritten or suppressed.
     rewritten: bool,
-    /// The log is active. Otherwise nothing is encoded.
+    /// Whether commands are being logged. If false, they are not even encoded.
     pub(crate) logged: bool,
-    /// Pub/sub messages and keyspace notifications. They are sent before the slots are unlocked, so
-    /// notifications of a key keep their order.
+    /// Pub/Sub messages and keyspace notifications. They are sent before the slots are unlocked, so that the
+    /// notifications for each key stay in order.
     pub(crate) deliveries: Vec<Delivery>,
     /// On a synchronous master: Pub/Sub messages for other cluster nodes. They are sent once the command's writes are
     /// committed.
@@ -90,9 +90,9 @@ pub struct Effects {
     pub(crate) lagging: Vec<std::sync::Weak<crate::LiveIndex>>,
     /// The user charged for indexing the changes.
     pub(crate) payer: crate::indexes::ChargedUser,
-    /// The changes may be copies of older keys: they come from another node, or from RESTORE.
+    /// Whether the written keys may be copies of existing data, because they come from another node or from RESTORE.
     pub(crate) is_copying: bool,
-    /// The changes come from a master or a migration, which never wait for an index.
+    /// Whether the changes come from a master or a slot migration. Such writes never wait for a search index.
     pub(crate) is_from_stream: bool,
 }
 
@@ -258,12 +258,13 @@ impl Effects {
         self.push(db, args);
     }
 
-    /// Logs `args`, a command on database `db`, in addition to the command itself and before it.
+    /// Logs the additional command `args` in database `db`, ahead of the current command.
     pub fn also(&mut self, db: usize, args: &[&[u8]]) {
         self.push(db, args.iter().copied());
     }
 
-    /// Like [`Effects::also`], for a command that stays out of the AOF and works in any database.
+    /// Like [`Effects::also`], but sends the command only to replicas. The command must not depend on the selected
+    /// database.
     pub fn also_for_replicas(&mut self, log: &WriteLog, db: usize, args: &[&[u8]]) {
         if self.logged && self.audience != Audience::Aof {
             // Keep the log's current database, because a SELECT would also reach the AOF.
@@ -284,7 +285,7 @@ impl Effects {
 
     /// Removes the last command if it is a follow-up whose first arguments are `head`.
     ///
-    /// Requires: the log is active, and the caller logs a command and a follow-up that replaces this one.
+    /// Requires: the log is active, and the caller then logs a command whose follow-up supersedes the removed one.
     #[inline]
     pub fn withdraw_follow_up(&mut self, db: usize, head: &[&[u8]]) {
         if !self.follow_up.is_empty() && self.ends_with_follow_up(db, head) {
@@ -307,12 +308,12 @@ impl Effects {
             && args.is_some_and(|args| args.starts_with(&encoded))
     }
 
-    /// Does not log the current command.
+    /// Prevents the current command from being logged.
     pub fn keep_out_of_log(&mut self) {
         self.rewritten = true;
     }
 
-    /// Discards all commands that are not in the log yet, when the process ends without saving.
+    /// Discards all commands not yet appended to the log. Used when the process exits without saving.
     pub fn discard(&mut self) {
         self.stream.clear();
         self.parts.clear();
@@ -355,7 +356,7 @@ impl Effects {
         }
     }
 
-    /// Ends one command. Logs it as it was sent if it changed something and was not rewritten.
+    /// Finishes a command, logging it verbatim if it changed something and was not rewritten.
     #[inline]
     pub fn finish_command(&mut self, db: usize, argv: Argv<'_>, changed: bool) {
         if changed && self.logged && !self.rewritten {
@@ -400,7 +401,8 @@ impl Effects {
         }
     }
 
-    /// Appends everything to the log. Several commands become a transaction. Returns the offset after them.
+    /// Appends the buffered commands to the log, wrapping multiple commands in MULTI/EXEC. Returns the log offset after
+    /// them, or `None` if there were none.
     #[inline]
     pub(crate) fn append_to(&mut self, log: &WriteLog) -> Option<u64> {
         let (first, last) = self.databases.take()?;

@@ -1,4 +1,4 @@
-//! Eviction before commands, and the access time or frequency that a lookup stores in a key.
+//! Evicts keys before commands run, and computes the LRU/LFU data that lookups store in each key.
 
 use crate::effects::Effects;
 use crate::removed::RemovalReason;
@@ -24,7 +24,7 @@ pub struct AccessClock {
     counting: AccessMetric,
 }
 
-/// What the access bits record, by `maxmemory-policy`.
+/// The metric stored in the access bits, as selected by `maxmemory-policy`.
 #[derive(Clone, Copy, Debug)]
 enum AccessMetric {
     LastUse,
@@ -48,7 +48,7 @@ impl AccessClock {
         if let AccessMetric::LastChange = self.counting { before } else { self.touched(before, rng) }
     }
 
-    /// Returns the new access bits of a key that is used now and had the bits `before`.
+    /// Returns a key's updated access bits after an access. `before` is their previous value.
     #[inline]
     pub(crate) fn touched(&self, before: u32, rng: &mut fastrand::Rng) -> u32 {
         match self.counting {
@@ -59,7 +59,7 @@ impl AccessClock {
         }
     }
 
-    /// Returns the access bits of a key that is created now.
+    /// Returns the initial access bits for a new key.
     #[inline]
     pub(crate) fn created(&self) -> u32 {
         match self.counting {
@@ -72,7 +72,7 @@ impl AccessClock {
 /// The number of IO threads that can evict at the same time.
 const EVICTORS: usize = 32;
 
-/// The candidates and buffers of one thread, and the number of keys that it has evicted.
+/// One thread's eviction candidates, scratch buffers and evicted key count.
 struct ThreadEvictor {
     state: Mutex<(Evictor, fastrand::Rng, Option<Box<Effects>>)>,
     evicted: AtomicU64,
@@ -83,9 +83,10 @@ pub struct Eviction {
     evictors: Box<[CachePadded<ThreadEvictor>]>,
     /// See [`Eviction::is_unfinished`].
     is_unfinished: AtomicBool,
-    /// The time since which memory has been over the limit, in microseconds since the epoch. 0 if it is not.
+    /// When memory usage went over the limit, in microseconds since the Unix epoch, or 0 while usage is within the
+    /// limit.
     exceeded_since: AtomicI64,
-    /// Microseconds over the limit before `exceeded_since`.
+    /// The total time spent over the limit in microseconds, excluding the current period.
     exceeded_micros: AtomicU64,
     pauses: AtomicU64,
 }
@@ -120,8 +121,9 @@ impl Eviction {
         EvictionPause(self)
     }
 
-    /// Whether eviction must continue even without commands, because `maxmemory` was lowered or a command's eviction
-    /// time ran out. A large pending reply does not count, because it will soon be freed.
+    /// Whether eviction must continue in the background, because `maxmemory` was lowered or a command's eviction time
+    /// slice ran out. Exceeding the limit only because of a large pending reply does not set this flag, since the reply
+    /// will soon be freed.
     pub fn is_unfinished(&self) -> bool {
         self.is_unfinished.load(Relaxed)
     }
@@ -137,7 +139,7 @@ impl Eviction {
         &self.evictors[io_thread_index() % EVICTORS]
     }
 
-    /// Returns for how many microseconds memory was over the limit: in total, and in the current period.
+    /// Returns the time spent over the memory limit in microseconds, as `(total, current period)`.
     pub fn exceeded_micros(&self) -> (u64, u64) {
         let since = self.exceeded_since.load(Relaxed);
         let current = if since == 0 { 0 } else { (os::clock::now_micros() - since).max(0) as u64 };
@@ -257,8 +259,8 @@ fn free(
     data.limits.note_eviction(wanted_bytes);
     let cycle = || evict(data, settings, excess_bytes, now_ms, started, changes);
     let room = timed(data, settings, Event::EvictionCycle, cycle);
-    // The keys of a slot migration cannot be evicted, but will soon be deleted or become evictable, so tolerate some
-    // excess. Clients get twice the import's margin, so that the import fails well before their writes do.
+    // Tolerate some excess during a slot migration: its keys cannot be evicted now, but will soon be deleted or become
+    // evictable. Clients get twice the import's margin, so that the import fails well before client writes do.
     let is_tolerated = || excess_bytes() <= 2 * import_overshoot_bytes(settings);
     match room {
         EvictResult::Failed if data.keyspace.has_hidden_keys() && is_tolerated() => EvictResult::InProgress,
@@ -285,11 +287,11 @@ pub(crate) fn evict_down_to(
     }
 }
 
-/// After this time over the limit, eviction does not wait for FLUSHALL ASYNC any more.
+/// Once memory usage has been over the limit for this long, eviction stops waiting for FLUSHALL ASYNC to free memory.
 const FLUSH_MICROS: u64 = 1_000_000;
 
-/// Waits while a flushed database is being freed, for at most `slice`. Returns false if there is none, or
-/// memory has been over the limit for too long: then keys must be evicted.
+/// Waits for up to about `slice` while a flushed database is being freed. Returns false without waiting if no flush is
+/// in progress, or if memory usage has been over the limit for too long. The caller must then evict keys.
 fn await_flush(data: &Dataset, started: Instant, slice: Option<Duration>) -> bool {
     const STEP: Duration = Duration::from_micros(50);
     if !crate::lazyfree::is_flushing() || data.eviction.exceeded_micros().1 >= FLUSH_MICROS {
@@ -346,7 +348,7 @@ fn evict(
     evict_with(&mut first)
 }
 
-/// Measures work for the latency monitor, if it is on.
+/// Runs `work`, and reports its duration to the latency monitor if monitoring is enabled.
 fn timed<R>(data: &Dataset, settings: &Settings, event: Event, work: impl FnOnce() -> R) -> R {
     let threshold_ms = settings.latency_monitor_threshold_ms;
     if threshold_ms == 0 {
@@ -374,7 +376,8 @@ fn delete(data: &Dataset, victim: Victim<'_>, effects: &mut Effects, changes: &m
         if os::memory::recycling(|| data.remove(slot, &key, RemovalReason::Evicted, effects)) {
             data.eviction.own_evictor().evicted.fetch_add(1, Relaxed);
         }
-        // The caller sends the invalidations before the reply to the command that needs memory.
+        // Hand the invalidations to the caller, which sends them before replying to the command that triggered the
+        // eviction.
         changes.append(&mut effects.tracked);
     });
 }

@@ -18,9 +18,9 @@ use threads::OrderedGuard;
 
 /// The number of keys that a step checks.
 pub(crate) const STEP: usize = 20;
-/// A cycle checks this many keys with an expiry before it judges whether more steps are useful.
+/// The number of volatile keys that a cycle checks before deciding whether to continue.
 const SAMPLE_KEYS: usize = 10 * STEP;
-/// The number of steps at random positions before a cycle judges whether more are useful.
+/// The number of random positions that a cycle probes before deciding whether to continue.
 const SAMPLE_PROBES: usize = 5;
 
 /// There is a backlog if more than this percentage of the checked keys have expired. While a cycle has time left, it
@@ -58,11 +58,11 @@ pub struct ExpireResult {
 /// Why a run of steps has ended.
 #[derive(PartialEq)]
 pub(crate) enum CycleStopReason {
-    /// At most the tolerated share of the checked keys had expired. Other keys were not checked.
+    /// The share of expired keys in the sample was low enough to stop without checking the remaining keys.
     FewExpired,
     /// There is a backlog, but the budget is used up.
     Behind,
-    /// Further steps are useless or forbidden.
+    /// Further steps are not worthwhile, or expiry is currently not allowed.
     Done,
 }
 
@@ -123,8 +123,8 @@ fn join_visits(mut visit: impl FnMut() -> Option<ExpireStepStats>) -> Option<Exp
 }
 
 impl Dataset {
-    /// Whether expired keys may be removed and logged. This stays true while `_no_exclusive` is held, because
-    /// a pause and a change of role need exclusive access.
+    /// Whether expired keys may be removed and their deletions logged. A true result remains valid while
+    /// `_no_exclusive` is held, because pausing writes and changing roles both need exclusive access.
     fn may_expire(&self, _no_exclusive: &OrderedGuard<'_, ()>) -> bool {
         self.may_expire_now()
     }
@@ -148,8 +148,8 @@ impl Dataset {
 
     /// Runs the cycles for keys, hash fields and a writable replica's local TTLs, each for up to `length`.
     pub fn expire(&self, cycles: &mut ExpireCycles, length: Duration) -> ExpireResult {
-        // Start the time budget only after waiting for any exclusive access to end. Otherwise, back-to-back exclusive
-        // scripts could consume all of it.
+        // Start the time budget only after waiting for any exclusive access to end. Otherwise, back-to-back scripts
+        // with exclusive access could consume the whole budget.
         let keys = if self.may_expire(&self.gate.enter_background()) {
             self.expire_keys(
                 cycles,
@@ -172,7 +172,7 @@ impl Dataset {
         }
     }
 
-    /// Runs the cycle for keys in each database.
+    /// Runs the key expire cycle on each database.
     fn expire_keys(&self, cycles: &mut ExpireCycles, now_ms: i64, budget: &TimeBudget) -> ExpireResult {
         let mut sample = ExpirySample::default();
         for db in cycles.keys.databases(&self.keyspace).take_while(|_| !budget.is_used_up()) {
@@ -227,8 +227,8 @@ impl Dataset {
         self.write_slot(slot, effects, |slot, effects| self.remove_expired(slot, key, effects));
     }
 
-    /// Removes expired hash fields, beginning with the hash that has the earliest expiry. Returns true if `length` was too
-    /// short.
+    /// Removes expired hash fields for up to `length`, starting with the hash that has the earliest expiry. Returns
+    /// true if time ran out first.
     fn expire_fields(&self, now_ms: i64, length: Duration) -> bool {
         let mut cycle = FieldCycle::begin(&self.keyspace, now_ms);
         let effects = &mut Effects::default();
@@ -261,8 +261,8 @@ impl Dataset {
         false
     }
 
-    /// Removes one step's worth of expired fields from a hash, logs this and notifies observers. Returns the number
-    /// removed.
+    /// Removes one step's worth of expired fields from a hash, logs the removal and notifies observers. Returns the
+    /// number of fields removed.
     pub(crate) fn expire_some_fields(
         &self,
         slot: &mut SlotGuard<'_>,
@@ -273,7 +273,8 @@ impl Dataset {
         let Some(hash) = slot.get(key).and_then(Entry::timed_fields) else { return 0 };
         let mut count = hash.len();
         let is_gone = count > STEP_FIELDS && hash.live(now_ms).is_empty();
-        // Drop a fully expired hash in one go, unless the event must list all its fields, which would take too long.
+        // Drop a fully expired hash in one go, unless the keyspace notification must list every field, which would take
+        // too long for one step.
         if is_gone && !self.config.settings().notify.names_fields() {
             self.write_slot(slot, effects, |slot, effects| self.remove_expired_hash(slot, key, effects));
         } else {
@@ -286,10 +287,10 @@ impl Dataset {
         count
     }
 
-    /// Removes expired records of IDMP from streams. Returns whether all streams were visited. Replicas do this too, and
-    /// nothing is logged.
+    /// Removes expired idempotency (IDMP) records from streams. Returns whether all streams were visited. The removals
+    /// are not logged; replicas expire their own records.
     pub fn expire_idmp_records(&self, cycle: &mut StreamCycle, now_ms: i64, length: Duration) -> bool {
-        /// The number of records removed under one lock.
+        /// The maximum number of records removed per lock acquisition.
         const RECORDS: usize = 1000;
         if !self.keyspace.dbs().iter().any(|db| db.has_extended_streams()) {
             return true;

@@ -11,8 +11,8 @@ use protocol::Slot;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Keys ordered by their [`first_deadline_ms`]. A key that still has a passed deadline after it is processed is queued
-/// again.
+/// Keys ordered by their [`first_deadline_ms`]. After a key is processed, it is requeued if it has another overdue
+/// deadline.
 type Queue = BTreeSet<(i64, DbKey)>;
 
 /// Returns the earliest deadline of a key and its fields, if it has passed.
@@ -22,8 +22,8 @@ fn first_deadline_ms(entry: &Entry, now_ms: i64) -> Option<i64> {
 }
 
 impl Dataset {
-    /// Keeps the cycles from removing anything that expires after `limit_ms`, which would disturb the order of
-    /// [`Dataset::expire_all`]. `None` removes the limit.
+    /// Prevents the active expire cycles from removing anything that expires after `limit_ms`, so that
+    /// [`Dataset::expire_all`] can remove it in deadline order. `None` lifts the limit.
     pub fn limit_expire_cycles(&self, limit_ms: Option<i64>) {
         self.batch_clocks.set_limit(limit_ms);
     }
@@ -32,7 +32,7 @@ impl Dataset {
     /// idempotency (IDMP) records. Works in short steps, so that the node stays responsive. Sets `is_behind` in the
     /// result if some remain, for example because writes are paused.
     ///
-    /// Requires: no running command has a time before `now_ms`.
+    /// Requires: no running command is using a cached time earlier than `now_ms`.
     pub fn expire_all(&self, now_ms: i64) -> ExpireResult {
         let effects = &mut Effects::default();
         let is_complete = if self.is_replica() {
@@ -95,7 +95,8 @@ impl Dataset {
             let Some(db) = self.keyspace.db(db_index).filter(|db| !db.is_hidden(slot)) else { continue };
             let mut guard = db.lock(slot);
             let Some(entry) = guard.get(&key) else { continue };
-            // Remove only what would have expired by just after this deadline if time had passed normally.
+            // Act as if the clock had only just passed this deadline, so that removals happen in the same order as in
+            // real time.
             let step_ms = queued_ms + 1;
             if entry.is_expired(step_ms) {
                 self.remove_expired_key(&mut guard, &key, effects);

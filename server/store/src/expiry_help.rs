@@ -1,8 +1,8 @@
 //! Makes writers help with active expiry when it falls behind.
 //!
-//! The expire cycles run on one thread, which competes with the IO threads and other processes. So during a backlog, an
-//! IO thread must remove one expired key or field for each change that it makes. The backlog then cannot grow, however
-//! little CPU the cycles get, and no command pays for more than its own changes.
+//! The expire cycles run on one thread, which competes for CPU with the IO threads and other processes. So while there
+//! is a backlog of expired keys or fields, an IO thread *owes* one removal for each change that it makes. The backlog
+//! then cannot grow, however little CPU the cycles get, and no command pays for more than its own changes.
 
 use crate::Dataset;
 use crate::effects::Effects;
@@ -17,13 +17,14 @@ use std::time::Duration;
 const CHANGES_MIN: usize = 128;
 /// The maximum number of removals owed for one batch.
 const CHANGES_MAX: usize = 1 << 16;
-/// A lower bound on the time needed to set an expiry. Changes beyond this rate owe no removals, because they are bulk
-/// changes: a flush counts each key, and LTRIM each element.
+/// A lower bound on the time needed to set an expiry. A batch owes at most one removal per such interval. Any faster
+/// changes must come from bulk operations: a flush counts one change per key, and LTRIM one per element.
 const CHANGE_MIN_NANOS: u64 = 50;
 /// The minimum number of keys that a helper visits before concluding that there is no backlog.
 const SAMPLE_KEYS: usize = 5 * STEP;
 
-/// Where the last run of the expire cycles left expired keys or fields.
+/// The work left over by the last run of the expire cycles: which databases still have expired keys, and whether
+/// expired hash fields remain.
 #[derive(Default)]
 pub(crate) struct ExpiryBacklog {
     is_any: AtomicBool,
@@ -43,7 +44,7 @@ impl ExpiryBacklog {
 /// One IO thread's state for helping with expiry.
 pub struct ExpiryHelper {
     cycle: ExpireCycle,
-    /// The thread's change count up to which no more removals are owed.
+    /// The thread's change count when it last owed no removals.
     settled_changes: u64,
     /// A counter that rotates the starting database.
     turns: usize,
@@ -90,8 +91,8 @@ impl ExpiryHelper {
         keys as u64
     }
 
-    /// Removes about `owed` expired keys. Probes random positions, because a sequential scan could trail another cursor
-    /// and find nothing.
+    /// Removes about `owed` expired keys. Probes random positions, because a sequential scan could follow just behind
+    /// another thread's scan and find nothing.
     fn remove_keys(
         &mut self,
         data: &Dataset,

@@ -9,8 +9,8 @@ use std::cell::Cell;
 
 #[derive(Clone, Copy)]
 struct Share {
-    /// The batch time for which the share is valid. On a thread without batches, the share expires when `now_ms`
-    /// changes.
+    /// The cached time of the command batch for which the share is valid. On a thread that does not run batches, the
+    /// share expires when `now_ms` changes.
     now_ms: i64,
     /// The value of the thread's counter at which the share is used up.
     until_bytes: i64,
@@ -20,7 +20,7 @@ thread_local! {
     static SHARE: Cell<Option<Share>> = const { Cell::new(None) };
 }
 
-/// Gives this thread its share of `free_bytes`. Half of them are left for threads that run no commands.
+/// Gives this thread its share of `free_bytes`. Half of the free memory is reserved for threads that run no commands.
 pub(crate) fn claim(free_bytes: u64, threads: usize, now_ms: i64) {
     let until_bytes = allocated_by_thread().saturating_add_unsigned(free_bytes / (2 * threads as u64));
     SHARE.set(Some(Share { now_ms, until_bytes }));
@@ -32,8 +32,8 @@ pub(crate) fn is_left(now_ms: i64) -> bool {
     SHARE.get().is_some_and(|share| share.now_ms == now_ms && allocated_by_thread() < share.until_bytes)
 }
 
-/// Discards this thread's share. Must be called when a batch begins, because its clients may have seen other threads'
-/// writes.
+/// Discards this thread's share. Must be called when a batch begins, so that the next check accounts for writes on
+/// other threads, which this batch's clients may already have seen.
 #[inline]
 pub(crate) fn give_up() {
     SHARE.set(None);

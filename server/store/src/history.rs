@@ -1,8 +1,8 @@
 //! The dataset's replication IDs and [lineage](protocol::lineage), and this node's role.
 //!
 //! The *lineage* is the sequence of *terms* that the dataset has gone through. Each term has a replication ID and an
-//! end offset. A term that began with a restart is *provisional*, because a replica may have newer data, until it is
-//! *settled*.
+//! end offset. A term that began with a restart is *provisional* at first, because a replica may have newer data.
+//! *Settling* the term makes it final.
 
 use crate::Dataset;
 use os::{log, random};
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use threads::ExclusiveProof;
 use write_log::{Backlog, WriteLog};
 
-/// The replication IDs. A replica continues with a partial resync if it knows one of them.
+/// The current and previous replication IDs. A replica must present one of them to get a partial resync.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReplicationIds {
     pub replid: String,
@@ -63,7 +63,7 @@ impl History {
         self.is_unknown.store(is_unknown, Relaxed);
     }
 
-    /// Returns the database that is selected in the master's stream.
+    /// Returns the database currently selected in the replication stream from the master.
     pub fn stream_db(&self) -> usize {
         self.stream_db.load(Relaxed)
     }
@@ -82,7 +82,8 @@ impl History {
         ids
     }
 
-    /// Returns a number that changes with the replication ID, if the dataset has an offset that other nodes can use.
+    /// Returns a version number that changes whenever the replication ID does. Returns `None` if the dataset has no
+    /// offset that other nodes can use, because its history is unshared or unknown.
     #[inline]
     pub fn shared_id_version(&self) -> Option<u64> {
         (self.is_shared.load(Relaxed) && !self.is_unknown.load(Relaxed))
@@ -110,7 +111,8 @@ impl History {
         self.is_provisional.load(Relaxed)
     }
 
-    /// Whether the way that this node started no longer affects which copy of the dataset counts as the newest.
+    /// Whether the current term is settled and the data files count as this node's own. If so, how the node started no
+    /// longer matters when nodes decide which of them has the newest data.
     pub fn is_settled(&self) -> bool {
         !self.is_provisional() && self.past.lock().start == FileOrigin::Own
     }
@@ -126,8 +128,8 @@ impl History {
         self.is_provisional.store(false, Relaxed);
     }
 
-    /// Settles all provisional terms, and marks the dataset as declared authoritative by an operator. The mark lasts
-    /// until the next [`History::settle`].
+    /// Settles all provisional terms, and marks the dataset as restored, meaning that an operator has declared it
+    /// authoritative. The mark lasts until the next [`History::settle`].
     pub fn mark_restored(&self) {
         self.settle();
         self.past.lock().start = FileOrigin::Restored;
@@ -174,7 +176,7 @@ impl Dataset {
         self.history.is_replica()
     }
 
-    /// Records that another node knows the replication ID: the master or a replica.
+    /// Records that another node, either the master or a replica, knows the replication ID.
     pub fn share_history(&self) {
         self.history.is_shared.store(true, Relaxed);
         self.log.set_backlog(Backlog::InUse);
@@ -232,7 +234,7 @@ impl Dataset {
         ));
     }
 
-    /// Continues the history of the master at the position of its snapshot.
+    /// Adopts the master's replication history after a full sync, starting at the snapshot's `position`.
     pub fn take_over_history(&self, proof: ExclusiveProof<'_>, position: Position) {
         self.history.begin(position.replid);
         self.share_history();
@@ -247,8 +249,9 @@ impl Dataset {
         self.history.set_stream_db(stream_db);
     }
 
-    /// Whether the keys are being loaded, or were removed for a full sync that has failed. Then save points, the shutdown
-    /// and automatic rewrites must not overwrite the files. This ends with the next full sync, or a promotion.
+    /// Whether the dataset is still loading, or was emptied for a full sync that then failed. In either case, save
+    /// points, shutdown and automatic AOF rewrites must not overwrite the data files. After a failed sync, this stays
+    /// true until a full sync succeeds or the node is promoted.
     pub fn is_incomplete(&self) -> bool {
         self.loading.is_alone() || self.history.is_given_up.load(Relaxed)
     }
@@ -263,7 +266,8 @@ impl Dataset {
         self.log.restart_at(proof, 0);
     }
 
-    /// Replaces the replication ID. The old one stays valid up to the end of the log. Returns the IDs.
+    /// Replaces the replication ID, and returns the updated IDs. The old ID stays valid up to the log's current end
+    /// offset.
     pub fn rename_history(&self, _: ExclusiveProof<'_>, replid: String) -> ReplicationIds {
         let mut ids = self.history.change_ids();
         ids.replid2 = std::mem::replace(&mut ids.replid, replid);
@@ -275,11 +279,11 @@ impl Dataset {
         ids.clone()
     }
 
-    /// Begins a new replication ID, because this node's own writes are the replication stream from now on.
+    /// Switches to a new replication ID on promotion, because this node now produces the replication stream.
     pub fn become_master(&self, proof: ExclusiveProof<'_>) {
         assert!(!self.is_replica(), "a replica leaves the history of its master");
         if self.history.is_unknown.swap(false, Relaxed) {
-            // No replica may continue from the old ID.
+            // The history is unknown, so discard the old ID to keep replicas from using it for a partial resync.
             *self.history.change_ids() = ReplicationIds::first(random::hex(40));
         }
         self.history.is_given_up.store(false, Relaxed);
@@ -291,8 +295,8 @@ impl Dataset {
         ));
     }
 
-    /// Returns to the previous replication ID if nothing was written under the current one, and no other node knows it.
-    /// This is the case if a master restarts, and then learns that it has been replaced.
+    /// Reverts to the previous replication ID if the current ID has no writes and is unknown to other nodes. This
+    /// happens when a master restarts and then learns that it has been replaced.
     ///
     /// Requires: all writes are in the log.
     pub fn drop_unused_id(&self, _: ExclusiveProof<'_>) {
@@ -308,7 +312,7 @@ impl Dataset {
         }
     }
 
-    /// Returns the current position of the dataset, if it is known.
+    /// Returns the dataset's current replication position, if known.
     ///
     /// Requires: all writes are in the log.
     pub fn position(&self, _: ExclusiveProof<'_>) -> Option<Position> {

@@ -1,8 +1,8 @@
 //! Tracks the atomic slot imports announced in the replication stream.
 //!
-//! A replica receives the keys of slots that its master does not own yet. If the
-//! migration fails, the master deletes them. If this node becomes the master before that, it must do so itself:
-//! otherwise old values would come back with a later migration.
+//! During an import, a replica receives keys for slots that its master does not own yet. If the migration fails, the
+//! master deletes those keys. If the replica is promoted first, it must delete them itself, or their old values would
+//! reappear after a later migration.
 
 use parking_lot::Mutex;
 use protocol::Slot;
@@ -10,10 +10,10 @@ use protocol::number::parse_u64;
 use protocol::reply::write_command;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The first and the last slot of each range.
+/// Inclusive slot ranges, as `(first, last)` pairs.
 pub(crate) type SlotRanges = Vec<(u64, u64)>;
 
-/// Returns CLUSTER SYNCSLOTS with these arguments, in RESP.
+/// Encodes a CLUSTER SYNCSLOTS command with `args` as RESP.
 pub fn encode_syncslots(args: &[&[u8]]) -> Vec<u8> {
     let mut command = Vec::new();
     write_command(&mut command, [&[&b"CLUSTER"[..], b"SYNCSLOTS"], args].concat().into_iter());
@@ -34,12 +34,12 @@ impl Import {
     }
 }
 
-/// The running migrations by their names.
+/// The imports in progress, keyed by migration name.
 #[derive(Default)]
 pub struct SlotImports(Mutex<BTreeMap<Vec<u8>, Import>>);
 
 impl SlotImports {
-    /// Records a migration in Valkey's protocol.
+    /// Records the start of an import that uses Valkey's migration protocol.
     pub fn begin(&self, name: &[u8], ranges: SlotRanges) {
         self.0.lock().insert(name.to_vec(), Import { ranges, is_of_valkey: true });
     }
@@ -68,7 +68,7 @@ impl SlotImports {
         self.0.lock().insert(name.to_vec(), Import { ranges, is_of_valkey: false });
     }
 
-    /// Returns the name and the slots of each migration in Valkey's protocol.
+    /// Returns the name and slots of each import that uses Valkey's migration protocol.
     pub fn of_valkey(&self) -> Vec<(Vec<u8>, BTreeSet<Slot>)> {
         let imports = self.0.lock();
         let of_valkey = imports.iter().filter(|(_, import)| import.is_of_valkey);

@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_millis(1);
 /// When memory is full, all indexes combined may lag by `maxmemory / LAG_DIVISOR` bytes. This applies both to deleted
 /// keys not yet freed and to new keys not yet indexed.
 const LAG_DIVISOR: u64 = 20;
-/// The indexes may always lag by this much.
+/// The lower bound on the allowed lag, however small `maxmemory` is.
 const LAG_MIN_BYTES: u64 = 4 << 20;
 
 /// How a thread that reads keys for an index excludes concurrent flushes and loads.
@@ -40,13 +40,13 @@ pub enum IndexAccess {
     Background,
     /// The thread runs a command with exclusive access, and has unlocked its slots.
     Exclusive,
-    /// Like `Exclusive`, for a search in a transaction or script. `mark` is the [`stale_mark`] at its arrival. Keys
-    /// that became stale later are skipped, because indexing them would block replication.
+    /// Like `Exclusive`, for a search in a transaction or script. `mark` is the [`stale_mark`] taken when the command
+    /// arrived. Keys that became stale later are skipped, because indexing them would block replication.
     Transaction { mark: u64 },
 }
 
 impl IndexAccess {
-    /// Whether the index may have an old state of a key, although it has [caught up](Dataset::catch_up).
+    /// Whether the index may still hold an outdated version of `key` after it has [caught up](Dataset::catch_up).
     pub fn has_skipped(self, index: &LiveIndex, key: &[u8]) -> bool {
         matches!(self, IndexAccess::Transaction { .. }) && index.is_stale(key)
     }
@@ -56,7 +56,7 @@ impl IndexAccess {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RequiredFields {
     All,
-    /// See [`LiveIndex::old_fields`].
+    /// Only the fields that were fully indexed before FT.ALTER. See [`LiveIndex::old_fields`].
     Old,
 }
 
@@ -91,7 +91,8 @@ fn next_expiry_ms(entry: &Entry, now_ms: i64) -> Option<i64> {
 }
 
 impl Dataset {
-    /// Merges the newer index definitions from `catalog`, and returns them.
+    /// Adopts the index definitions in `catalog` that are newer than the local ones, and returns the adopted
+    /// definitions.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn merge_indexes(&self, catalog: Catalog) -> Catalog {
@@ -166,7 +167,8 @@ impl Dataset {
         self.is_too_much_garbage(GARBAGE.bytes())
     }
 
-    /// Does the work that a writer waits for: applies the changes of indexes that are behind, and frees evicted keys.
+    /// Does the work that throttled writers are waiting for: applies the pending changes of the `lagging` indexes, and
+    /// frees the index memory of evicted keys.
     pub fn help_indexes(&self, lagging: &[Weak<LiveIndex>]) {
         for index in lagging.iter().filter_map(Weak::upgrade) {
             let count = index.changes();
@@ -195,8 +197,8 @@ impl Dataset {
         index.merge_some((allowed_bytes as usize).saturating_sub(search::transient_bytes()))
     }
 
-    /// Whether `bytes` of deleted keys is more than the indexes may retain. This memory does not count toward
-    /// `maxmemory`.
+    /// Whether `bytes` exceeds the memory that the indexes may retain for deleted keys. This memory does not count
+    /// toward `maxmemory`.
     pub fn is_too_much_garbage(&self, bytes: u64) -> bool {
         bytes > LAG_MIN_BYTES && {
             let limit_bytes = self.settings().maxmemory_bytes;
@@ -244,7 +246,8 @@ impl Dataset {
         self.keyspace.dbs()[0].try_lock_for(slot, TIMEOUT)
     }
 
-    /// Queues some existing keys, or one that has expired by `now_ms`. Returns false if there was nothing to do.
+    /// Queues more work for an index: the next keys of its scan if one is running, or else one key that has expired by
+    /// `now_ms`. Returns false if there was nothing to do.
     pub fn feed_index(&self, index: &LiveIndex, access: IndexAccess, now_ms: i64) -> bool {
         if index.scan.lock().is_some() {
             self.beside_commands(access, || self.scan_step(index, now_ms));
@@ -301,8 +304,8 @@ impl Dataset {
         true
     }
 
-    /// Scans and queues the next existing keys. After a load, one step serves all indexes that are at the same
-    /// position.
+    /// Scans the next batch of existing keys and queues them. After a load, one step advances all indexes that are at
+    /// the same scan position.
     ///
     /// Requires: no other thread scans, which [`Dataset::beside_commands`] ensures.
     fn scan_step(&self, index: &LiveIndex, now_ms: i64) {
@@ -345,8 +348,9 @@ impl Dataset {
         *index.scan.lock() = position;
     }
 
-    /// Whether a search would first need stale or unscanned keys to be indexed. `mark` is the [`stale_mark`] at its
-    /// arrival. On a master, a new index's scan does not count, because it blocks no replication stream.
+    /// Whether stale or unscanned keys must be indexed before a search can run. `mark` is the [`stale_mark`] taken when
+    /// the search arrived. On a master, a new index's scan is ignored, because finishing it would not block an incoming
+    /// replication stream.
     pub fn has_backlog_for(&self, index: &LiveIndex, fields: RequiredFields, mark: u64) -> bool {
         let needs_scan = fields == RequiredFields::All && (self.is_replica() || !index.is_new);
         needs_scan && index.scan.lock().is_some() && !self.lacks_memory_for(index)

@@ -1,8 +1,8 @@
 //! Key access for commands: slot locking, lookups and updates.
 //!
-//! The dispatcher locks the slots of all keys that a command names, in order, before the handler runs. With *exclusive
-//! access*, during which no other command runs, a slot is instead locked when it is first used. No other thread holds
-//! more than one slot then, so a deadlock is not possible.
+//! Before a handler runs, the dispatcher locks the slots of all the command's keys in ascending order. With *exclusive
+//! access*, during which no other command runs, each slot is instead locked on first use. That cannot deadlock, because
+//! no other thread holds more than one slot lock during exclusive access.
 
 mod commits;
 mod context;
@@ -36,10 +36,10 @@ pub struct LookupRules {
     pub now_ms: i64,
     /// Computes the keys' *access bits*: their LRU timestamps or LFU counters.
     pub access: crate::evict::AccessClock,
-    /// False on a replica: it hides expired keys, and its master removes them.
+    /// Whether lookups delete expired keys. False on a replica, which only hides them until its master deletes them.
     pub removes_expired: bool,
-    /// Expired keys are treated as live. Set for commands from the master, which must have the same effect as they had
-    /// there.
+    /// Expired keys are treated as live. Set for replicated commands, which must have the same effect here as on the
+    /// master.
     pub ignores_expiry: bool,
     /// Lookups update the access time or frequency of keys.
     pub touches: bool,
@@ -47,7 +47,7 @@ pub struct LookupRules {
     pub tracks_modification_time: bool,
     /// The enabled classes of keyspace notifications.
     pub notify: EventClasses,
-    /// The command can write, so snapshots save its slots first.
+    /// The command may write, so its slots must first be saved to any running snapshot.
     pub writes: bool,
 }
 
@@ -103,9 +103,9 @@ impl<'a> Keys<'a> {
         self.slot_in(self.db, key)
     }
 
-    /// Returns whether `key` exists, for commands that visit keys they do not name, like SCAN. Removes it if
-    /// it has expired. The deletion is logged before the slot is unlocked, except with exclusive access,
-    /// where it can be part of a transaction.
+    /// Returns whether `key` exists, deleting it if it has expired. Used by commands such as SCAN, which visit keys
+    /// that are not among their arguments. The deletion is logged before the slot is unlocked. With exclusive access,
+    /// logging is deferred instead, because the deletion may be part of a transaction.
     ///
     /// Requires: no slot is locked.
     pub fn exists_for_scan(&mut self, key: &[u8]) -> Result<bool, SlotBusy> {
@@ -148,7 +148,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Looks up a key without statistics and without updating the access bits, for OBJECT, TYPE and similar
+    /// Looks up a key without counting a hit or miss or updating the access bits. Used by OBJECT, TYPE and similar
     /// commands.
     pub fn peek(&mut self, key: &[u8]) -> Option<&Entry> {
         if !self.check_expiry(key) {
@@ -214,7 +214,8 @@ impl<'a> Keys<'a> {
         Some(entry)
     }
 
-    /// Like [`Keys::get_mut`], for an edit of a string, which may be compressed. Returns `None` if the key does not exist.
+    /// Looks up a key like [`Keys::get_mut`] and applies `edit` to its string value, handling recompression. Returns
+    /// `None` if the key does not exist.
     #[inline]
     pub fn edit_string<R>(&mut self, key: &[u8], edit: impl FnOnce(&mut EntryMut<'_>) -> R) -> Option<R> {
         let (data, db) = (self.data, self.db);
@@ -242,7 +243,7 @@ impl<'a> Keys<'a> {
         self.find(key).map(|entry| entry.collection().ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
 
-    /// Returns the collection at `key`, to read it.
+    /// Returns the collection at `key` for reading.
     #[inline]
     pub fn typed<T: TypedValue>(&mut self, key: &[u8]) -> Result<Option<Ref<'_, T>>, ReplyError> {
         self.get(key).map(|entry| entry.collection().ok_or(ReplyError::WRONG_TYPE)).transpose()
@@ -304,7 +305,7 @@ impl<'a> Keys<'a> {
         entry
     }
 
-    /// Removes the collection at `key` if it is empty. Returns whether it was.
+    /// Removes the collection at `key` if it is empty. Returns whether it was removed.
     pub fn remove_if_empty(&mut self, key: &[u8]) -> bool {
         let empty = self.slot(key).get(key).is_some_and(Entry::is_empty_collection);
         if empty {
@@ -342,7 +343,7 @@ impl<'a> Keys<'a> {
         if expire_at_ms.is_some() {
             self.note_own_expiry(self.db, key);
         }
-        // The deletion of an expired key must be logged before the write.
+        // If the old value has expired, delete it first, so that the deletion is logged before this write.
         self.check_expiry(key);
         if self.rules.notify.intersects(EventClasses::OVERWRITTEN.union(EventClasses::TYPE_CHANGED)) {
             self.announce_replacement(key, &value);
@@ -355,7 +356,7 @@ impl<'a> Keys<'a> {
             entry.set_access(self.uses.creation(key, rules));
             return self.event(EventClasses::NEW, "new", key);
         }
-        // A new value keeps the LFU counter of the key.
+        // Overwriting a value preserves the key's LFU counter.
         entry.set_access(match rules.tracks_modification_time {
             true => rules.access.created(),
             false => self.uses.write(key, entry.access(), rules, self.rng),
@@ -385,7 +386,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Stores an entry with its access bits, and replaces any other with the same key.
+    /// Stores an entry, preserving its access bits. Replaces any existing entry with the same key.
     pub fn insert_entry(&mut self, db: usize, mut entry: Entry) {
         self.data.keyspace.compression().convert(&mut entry);
         let key: Box<[u8]> = entry.key().into();
@@ -407,7 +408,7 @@ impl<'a> Keys<'a> {
         self.insert_entry(db, entry);
     }
 
-    /// Removes a key and returns it; `None` if it has expired.
+    /// Removes a key and returns its entry, or `None` if the key is missing or has expired.
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         if !self.check_expiry(key) {
             return None;

@@ -19,13 +19,14 @@ const MAX_DATABASE_EFFORT: usize = 10_000;
 /// How much used memory may grow while frees are queued, before callers must free their values themselves.
 const MAX_GROWTH_BYTES: u64 = 32 << 20;
 
-/// The values and databases that wait for the thread.
+/// Tracks the values and databases queued for the `lazyfree` thread.
 static BACKLOG: Mutex<Backlog> = Mutex::new(Backlog { effort: 0, first_used_bytes: 0 });
 
-/// Backpressure for the `lazyfree` queue. Deletions alone do not grow memory, so any number may be queued. But clients
-/// that also create values can outpace the thread.
+/// Backpressure for the `lazyfree` queue. Deletions alone do not increase memory usage, so any number may be queued.
+/// But clients that also create values can outpace the thread, so the queue refuses work once usage has grown by
+/// `MAX_GROWTH_BYTES`.
 struct Backlog {
-    /// The sum of the free efforts.
+    /// The total free effort of the queued jobs.
     effort: usize,
     /// The used memory when the backlog began.
     first_used_bytes: u64,
@@ -44,7 +45,7 @@ impl Backlog {
     }
 }
 
-/// Like [`send`], but frees the garbage here if the thread does not keep up.
+/// Like [`send`], but runs `free` on the calling thread if the `lazyfree` thread is falling behind.
 fn send_or_free(objects: usize, effort: usize, free: impl FnOnce() + Send + 'static) {
     if !BACKLOG.lock().admit(effort, memory::used_bytes()) {
         return free();
@@ -83,8 +84,8 @@ pub fn freed_objects() -> u64 {
     FREED.load(Ordering::Relaxed)
 }
 
-/// Returns the command that is logged for a deletion, where `lazy` is the value of the `lazyfree-lazy-*`
-/// directive that applies.
+/// Returns the command to log for a deletion: UNLINK or DEL. `lazy` is the value of the applicable `lazyfree-lazy-*`
+/// directive.
 pub fn deletion(lazy: bool) -> &'static [u8] {
     if lazy { b"UNLINK" } else { b"DEL" }
 }
@@ -103,7 +104,8 @@ pub fn drop_entry(entry: Entry) {
 
 /// Frees an object; a large one is freed in the background.
 pub fn drop_object(object: SharedObject) {
-    // This can take a while: a long string is freed inline, and the `lazyfree` thread may preempt this one.
+    // Invalidate the cached time, because freeing can be slow: a long string is freed inline, and the `lazyfree` thread
+    // may preempt the calling thread.
     os::clock::note_wait();
     let effort = object.free_effort();
     if effort > MAX_FOREGROUND_EFFORT {
@@ -113,7 +115,7 @@ pub fn drop_object(object: SharedObject) {
     }
 }
 
-/// Frees the tables of a database; those of a large one are freed in the background.
+/// Frees a database's tables, in the background if the database is large.
 pub fn drop_tables(tables: Vec<Table<Entry>>) {
     let mut effort = 0;
     let is_small = tables.iter().flat_map(Table::iter).all(|entry| {
@@ -148,7 +150,7 @@ pub fn drop_keyspace(keyspace: Keyspace) {
     send(0, move || drop(keyspace));
 }
 
-/// Closes deleted files in the background, which frees their blocks.
+/// Closes deleted files in the background, because closing them frees their disk blocks, which can be slow.
 pub fn close_files(files: Vec<std::fs::File>) {
     send(0, move || drop(files));
 }
@@ -179,7 +181,7 @@ pub fn purge(mailboxes: &Mailboxes) {
 pub fn finish_and_purge(mailboxes: &Mailboxes) {
     /// How long to wait for the IO threads, one of which may be in DEBUG SLEEP or stopped for a shutdown.
     const MAIL_TIMEOUT: Duration = Duration::from_secs(1);
-    // Both waits end when the sender is dropped.
+    // Nothing is sent on these channels. Each wait ends when its sender is dropped.
     let (sender, freed) = channel::<()>();
     send(0, move || drop(sender));
     let _ = freed.recv();
@@ -206,7 +208,7 @@ impl Drop for PurgeOnDrop {
 /// Queues `free` to run on the `lazyfree` thread after all earlier jobs.
 fn send(objects: usize, free: impl FnOnce() + Send + 'static) {
     static HELPER: OnceLock<Option<Sender<Job>>> = OnceLock::new();
-    // Without the thread, the garbage is freed here.
+    // If the `lazyfree` thread could not be started, free on the calling thread.
     let Some(helper) = HELPER.get_or_init(start) else { return free() };
     PENDING.fetch_add(objects, Ordering::Relaxed);
     if let Err(SendError((free, _))) = helper.send((Box::new(free), objects)) {

@@ -79,7 +79,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use threads::{BatchClocks, LoadState};
 use write_log::{Backlog, WriteLog};
 
-/// Clients that write must wait if the AOF is further behind the write log than this.
+/// Writes are paused while the AOF lags behind the write log by more than this.
 const AOF_BEHIND_MAX_BYTES: u64 = 64 << 20;
 
 /// The keyspace and the components that track its changes. Operations that span several components are methods of this
@@ -142,7 +142,7 @@ impl Dataset {
         log.set_backlog(Backlog::Absent);
         let partitions = match settings.cluster_enabled {
             true => Partitions::PER_SLOT,
-            // Nodes with the same seed must accept each other's SCAN cursors, so use a fixed partition layout.
+            // Nodes with the same `hash-seed` must accept each other's SCAN cursors, so use a fixed partition layout.
             false if !settings.hash_seed.is_empty() => Partitions::standalone(16, 1),
             false => Partitions::standalone(settings.databases, settings.io_threads.max),
         };
@@ -178,7 +178,7 @@ impl Dataset {
         }
     }
 
-    /// Ends the WATCH, the subscriptions and the tracking of a client.
+    /// Removes a client's watched keys, subscriptions and CLIENT TRACKING state.
     ///
     /// Requires: no slot is locked.
     pub fn forget_client(&self, session: &mut Session) {
@@ -203,7 +203,7 @@ impl Dataset {
         self.stats.sum(|thread| &thread.changes)
     }
 
-    /// Records up to which offset the log has been read for the AOF. `None` without an AOF.
+    /// Records the log offset that the AOF writer has read up to. Pass `None` if there is no AOF.
     pub fn set_aof_offset(&self, offset: Option<u64>) {
         self.aof_offset.store(offset.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -213,9 +213,9 @@ impl Dataset {
         self.log.end().saturating_sub(self.aof_offset.load(Ordering::Relaxed))
     }
 
-    /// Returns which commands are paused. In addition to explicit [holds](Holds), writes pause when the AOF or the
-    /// in-sync replicas are far behind, or at a memory limit. Those conditions change with every write, so they are
-    /// computed on demand.
+    /// Returns which commands are paused. Besides [explicit pauses](Holds) such as CLIENT PAUSE, writes pause when the
+    /// AOF or the in-sync replicas are far behind, or when a memory limit is reached. Those conditions change with
+    /// every write, so they are computed on demand.
     #[inline]
     pub fn paused(&self) -> PauseScope {
         let is_behind = self.aof_behind_bytes() > AOF_BEHIND_MAX_BYTES

@@ -16,7 +16,7 @@ use threads::WakeSignal;
 /// Number of bytes that a thread evicts or receives between checks of resident memory.
 const CHECK_INTERVAL_BYTES: u64 = 256 << 10;
 
-/// The limits from the latest memory plan, in bytes. 0 means no limit.
+/// The limits from the memory policy's latest `Plan`, in bytes. 0 means no limit.
 #[derive(Default)]
 pub struct MemoryLimits {
     ceiling_bytes: AtomicU64,
@@ -27,8 +27,9 @@ pub struct MemoryLimits {
     /// See [`Plan::outdated_above_bytes`].
     outdated_above_bytes: AtomicU64,
     outdated: WakeSignal,
-    /// Whether the dataset exceeded `maxmemory` when the snapshot's large values were last measured, and eviction has
-    /// not yet fixed that. If not, an apparent excess may just be copy-on-write data that has not been measured.
+    /// Whether the dataset is known to exceed `maxmemory`. Updated when a snapshot's large values are measured, and
+    /// cleared once eviction has freed enough. While it is false, an apparent excess may just be copy-on-write data
+    /// that has not been measured.
     exceeds_maxmemory: AtomicBool,
 }
 
@@ -69,7 +70,8 @@ impl MemoryLimits {
         Some(self.link_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
     }
 
-    /// Must be called before evicting `bytes` bytes. See [`Plan::resident_limit_bytes`].
+    /// Counts evicted bytes, and periodically checks resident memory against [`Plan::resident_limit_bytes`]. Must be
+    /// called before evicting `bytes` bytes.
     pub(crate) fn note_eviction(&self, bytes: u64) {
         thread_local!(static EVICTED_BYTES: Cell<u64> = const { Cell::new(0) });
         self.check_resident_if_due(&EVICTED_BYTES, bytes, self.resident_bytes.load(Relaxed));
@@ -90,7 +92,8 @@ impl MemoryLimits {
         }
     }
 
-    /// Wakes the `memory` thread if the process has grown. Beyond `limit_bytes`, writes wait for that thread.
+    /// Asks the `memory` thread for a new plan if resident memory has outgrown the current plan. If resident memory
+    /// exceeds `limit_bytes`, also pauses writes until that thread resumes them.
     #[cold]
     fn check_resident(&self, limit_bytes: u64) {
         let resident_bytes = std::cell::LazyCell::new(|| memory::resident().anonymous_bytes);

@@ -5,7 +5,7 @@ use config::EventClasses;
 use session::Delivery;
 
 impl Dataset {
-    /// Adds the subscribers of an event to `deliveries`, if its class is enabled in `wanted`
+    /// Adds a notification for the event's subscribers to `deliveries`, if `class` is enabled in `wanted`
     /// (`notify-keyspace-events`).
     #[inline]
     pub fn notify(
@@ -43,7 +43,7 @@ impl Dataset {
 
     /// Adds deliveries for the subkey notifications, which list the changed hash fields.
     ///
-    /// Requires: [`EventClasses::names_fields`].
+    /// Requires: [`EventClasses::names_fields`] is true for `wanted`.
     #[cold]
     pub(crate) fn notify_fields(
         &self,
@@ -78,7 +78,7 @@ impl Dataset {
         }
     }
 
-    /// Publishes a message to the subscribers on this node, for threads that serve no client.
+    /// Publishes a message to the subscribers on this node. Intended for threads that do not serve clients.
     pub fn publish(&self, is_shard: bool, channel: &[u8], message: &[u8]) {
         self.mailboxes.address_and_deliver(|deliveries| {
             self.pubsub.address(is_shard, channel, message, deliveries);

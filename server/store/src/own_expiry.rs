@@ -1,8 +1,7 @@
 //! Keys and hash fields that expire on a writable replica.
 //!
-//! A replica does not remove expired keys, because its master does. The master does not know the expiry of
-//! keys that clients of the replica have written. The replica remembers these keys here, and removes them
-//! itself.
+//! A replica normally leaves the removal of expired keys to its master. However, the master does not know about
+//! expiries set by the replica's own clients. The replica therefore tracks those keys here and removes them itself.
 
 use crate::Dataset;
 use crate::budget::TimeBudget;
@@ -24,12 +23,13 @@ impl LocalExpiries {
         self.keys.lock().insert((db, key.into()));
     }
 
-    /// Returns `slave_expires_tracked_keys` of INFO.
+    /// Returns the number of tracked keys (`slave_expires_tracked_keys` in INFO).
     pub fn count(&self) -> usize {
         self.keys.lock().len()
     }
 
-    /// Forgets all keys, because a master removes all expired keys anyway.
+    /// Stops tracking all keys. Tracking is unnecessary once this node is a master, which removes every expired key
+    /// itself.
     pub fn forget(&self) {
         self.keys.lock().clear();
     }

@@ -3,8 +3,8 @@
 //!
 //! | change | function |
 //! |---|---|
-//! | keys of one slot: expiry, eviction, the loss of the slot | [`Dataset::write_slot`] |
-//! | anything else: a flush, functions, definitions of indexes | [`Dataset::log_own`], with sole access |
+//! | keys of one slot: expiry, eviction, loss of slot ownership | [`Dataset::write_slot`] |
+//! | anything else: a flush, functions, index definitions | [`Dataset::log_own`], while no command can run |
 
 use crate::Dataset;
 use crate::effects::Effects;
@@ -23,7 +23,7 @@ impl Dataset {
         effects: &mut Effects,
         change: impl FnOnce(&mut SlotGuard<'_>, &mut Effects) -> T,
     ) -> T {
-        // The log of a replica contains only the stream of its master.
+        // Do not log on a replica: its log must contain only the master's replication stream.
         effects.logged = self.log.is_active() && !self.is_replica();
         slot.ensure_saved();
         let result = change(slot, effects);
@@ -41,7 +41,8 @@ impl Dataset {
         result
     }
 
-    /// Logs (database, command) pairs that reproduce changes that the caller has made while no command could run.
+    /// Logs changes that the caller made while no command could run. `commands` holds the (database, command) pairs
+    /// that reproduce them.
     pub fn log_own<'a>(
         &self,
         _: &SoleAccess<'_>,
@@ -56,7 +57,8 @@ impl Dataset {
         self.mailboxes.post_all(|| Mail::LogMoved);
     }
 
-    /// Appends to the log. On a synchronous master, readers of the slot, or of all slots, then wait for the commit.
+    /// Appends `effects` to the log. With synchronous replication, later reads of `slot` (or of any slot, if `None`)
+    /// wait until the write is committed.
     fn append_own(&self, slot: Option<Slot>, effects: &mut Effects) -> Ticket {
         let has_appended = effects.append_to(&self.log).is_some();
         let ticket = self.commits.ticket_for_all(&self.log);
@@ -66,7 +68,7 @@ impl Dataset {
         ticket
     }
 
-    /// Sends invalidations to clients with client-side caching. For threads that serve no client.
+    /// Sends invalidations to clients that use client-side caching. Intended for threads that do not serve clients.
     pub fn send_invalidations(&self, changes: &mut Invalidations) {
         if !changes.is_empty() {
             self.tracking.post(&self.mailboxes, changes, None);

@@ -21,8 +21,8 @@ use session::{Delivery, Mail, Mailboxes, Session, SubscriptionKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The subscribers of a channel or pattern, by thread. The lists are sorted, and messages that are being delivered
-/// share them.
+/// The subscribers of a channel or pattern, grouped by thread. Each list of client IDs is sorted, and is shared with
+/// in-flight messages.
 #[derive(Default)]
 struct Subscribers {
     by_thread: Vec<(usize, Arc<Vec<u64>>)>,
@@ -65,7 +65,7 @@ pub struct PubSub {
     spaces: [RwLock<Names>; 3],
     /// The number of channels or patterns of each kind, readable without a lock.
     counts: [AtomicUsize; 3],
-    /// Cloned by each subscribed client, so that the reference count tracks their number.
+    /// Each subscribed client holds a clone, so the reference count gives the number of subscribed clients.
     clients: Arc<()>,
 }
 
@@ -90,13 +90,13 @@ impl PubSub {
         self.count(SubscriptionKind::Channels) + self.count(SubscriptionKind::Patterns) == 0
     }
 
-    /// Returns the names that match `pattern`, in any order.
+    /// Returns the subscribed channels or patterns that match `pattern`, in arbitrary order.
     pub fn names(&self, space: SubscriptionKind, pattern: Option<&[u8]>) -> Vec<Arc<[u8]>> {
         let matches = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name));
         self.space(space).read().keys().filter(|name| matches(name)).cloned().collect()
     }
 
-    /// Returns the number of subscribers of a name.
+    /// Returns the number of subscribers to a channel or pattern.
     pub fn listeners(&self, space: SubscriptionKind, name: &[u8]) -> usize {
         self.space(space).read().get(name).map_or(0, Subscribers::count)
     }
@@ -205,8 +205,7 @@ impl PubSub {
     }
 }
 
-/// Removes a subscription that [`PubSub::drop_shard_channels`] has ended from the session, and notifies the
-/// client.
+/// Updates the session and notifies the client after [`PubSub::drop_shard_channels`] has ended its subscription.
 pub fn shard_channel_gone(session: &mut Session, name: &[u8], out: &mut Vec<u8>) {
     if !session.unsubscribe(SubscriptionKind::Shard, name) {
         return;

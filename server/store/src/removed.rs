@@ -62,7 +62,7 @@ impl SlotDeletion {
     }
 }
 
-/// See [`ExpiringFields::remove_fields`]. Returns whether no field is left.
+/// Calls [`ExpiringFields::remove_fields`] on the entry's value. Returns whether the value is now empty.
 fn remove_fields<'a, T: ExpiringFields>(
     entry: EntryMut<'a>,
     key: &'a [u8],
@@ -90,7 +90,8 @@ impl Dataset {
         self.remove(slot, key, RemovalReason::Expired, effects);
     }
 
-    /// Removes and frees a key. Records in `effects` the deletion for the log, and all notifications. Returns whether it existed.
+    /// Removes and frees a key, and records the log entry and all notifications in `effects`. Returns whether the key
+    /// existed.
     pub(crate) fn remove(
         &self,
         slot: &mut SlotGuard<'_>,
@@ -104,8 +105,8 @@ impl Dataset {
             RemovalReason::Expired => (EventClasses::EXPIRED, "expired", settings.lazyfree_expire),
             RemovalReason::Evicted => (EventClasses::EVICTED, "evicted", settings.lazyfree_eviction),
         };
-        // Estimate what the snapshot retains. Otherwise eviction would see no progress, and keep evicting until the
-        // next measurement.
+        // Estimate how much of the value a running snapshot retains. Otherwise, eviction would see no progress and
+        // continue until the snapshot's memory is next measured.
         let must_guess = why == RemovalReason::Evicted && SHARED_WITH_SNAPSHOT.bytes() > 0;
         let before_bytes = if must_guess { self.counted_bytes() } else { 0 };
         let Some(entry) = slot.remove(key) else { return false };
@@ -116,7 +117,7 @@ impl Dataset {
             drop(entry);
         }
         if must_guess {
-            // Whatever was not freed is still held by a snapshot that captured the value earlier.
+            // Any memory that was not freed is still held by a snapshot that captured the value earlier.
             let freed_bytes = before_bytes.saturating_sub(self.counted_bytes());
             UNMEASURED.add(entry_bytes.saturating_sub(freed_bytes) as i64);
         }
@@ -126,7 +127,8 @@ impl Dataset {
         true
     }
 
-    /// Removes expired fields of a hash or set, and the key if it has no others. Records this like [`Dataset::remove`].
+    /// Removes expired fields from a hash or set, and removes the key if it becomes empty. Records the change in
+    /// `effects`, like [`Dataset::remove`].
     pub(crate) fn remove_expired_fields(
         &self,
         slot: &mut SlotGuard<'_>,
@@ -140,7 +142,7 @@ impl Dataset {
         slot.ensure_saved();
         let Some(entry) = slot.get_mut(key) else { return };
         let of = entry.type_of();
-        // A command can name a field twice.
+        // `remove_fields` also drops duplicates from `names`, because a command can name a field twice.
         let (command, is_empty) = match of {
             Type::Set => (b"SREM", remove_fields::<SetValue>(entry, key, &mut names)),
             _ => (b"HDEL", remove_fields::<HashValue>(entry, key, &mut names)),
@@ -155,8 +157,9 @@ impl Dataset {
         self.notify_expired_fields(slot, key, of, &words[2..], effects);
     }
 
-    /// Like [`Dataset::remove_expired_fields`], for all fields of a large hash. It is freed in the background, and the log gets
-    /// one UNLINK, so the fields are visited only for events that name them.
+    /// Like [`Dataset::remove_expired_fields`], but for a large hash whose fields have all expired. The hash is freed
+    /// in the background and logged as a single UNLINK, so its fields are visited only if a notification must list
+    /// them.
     pub(crate) fn remove_expired_hash(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
         slot.ensure_saved();
         let Some(entry) = slot.remove(key) else { return };

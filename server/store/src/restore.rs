@@ -55,7 +55,8 @@ pub struct UnsavedRestore {
 struct Inner {
     note: Option<Vec<u8>>,
     unsaved: Option<UnsavedRestore>,
-    /// The name of the run that holds the claim. `clients` lists its connections: two while it reconnects.
+    /// The name of the run that holds the claim. `clients` lists the run's connections; there can be two during a
+    /// reconnect.
     run: Vec<u8>,
     clients: BTreeSet<u64>,
     /// The run has chosen the compression dictionary.
@@ -109,8 +110,8 @@ impl Restore {
         self.inner.lock().unsaved.take_if(|unsaved| *unsaved == saved);
     }
 
-    /// Allows a client to exceed `maxmemory` by `bytes`, within the machine's capacity. If another run holds the claim,
-    /// the error is its client ID.
+    /// Grants `client` the claim, which lets it exceed `maxmemory` by `bytes`, within the machine's capacity. If
+    /// another run holds the claim, returns that run's client ID as the error.
     pub fn claim(&self, client: u64, run: &[u8], bytes: u64, settings: &Settings) -> Result<(), u64> {
         let bytes_max = Restore::claimable_bytes(settings);
         let own = bytes.min(bytes_max);
@@ -126,8 +127,8 @@ impl Restore {
         Ok(())
     }
 
-    /// Returns the largest possible claim. Including the margin for other clients, it uses at most half of the
-    /// container's or machine's memory above `maxmemory`.
+    /// Returns the most that a claim may exceed `maxmemory` by. The claim and the headroom for other clients together
+    /// use at most half of the gap between `maxmemory` and the container's or machine's capacity.
     pub fn claimable_bytes(settings: &Settings) -> u64 {
         match settings.maxmemory_bytes {
             0 => 0,

@@ -1,5 +1,5 @@
-//! Frees memory before a command runs. Evicts keys for `maxmemory` and for the *ceiling* (the usage limit derived from
-//! the container's), and takes over some defragmentation work when that is urgent.
+//! Frees memory before a command runs. Evicts keys to stay within `maxmemory` and the *ceiling*, an eviction threshold
+//! derived from the container's memory limit. Also helps with urgent defragmentation.
 
 use crate::memory_policy::URGENT_PERCENT;
 use crate::tracking::Invalidations;
@@ -7,8 +7,9 @@ use crate::{Dataset, MemoryLimitAction, evict, headroom};
 use config::Settings;
 use os::clock;
 
-/// Large values can be written faster than small ones are evicted. So while usage is more than `1 / OVERSHOOT_FRACTION`
-/// above the ceiling, a command evicts for up to [`MAX_SLICES`] time slices of `maxmemory-eviction-tenacity`.
+/// While usage is more than `1 / OVERSHOOT_FRACTION` above the ceiling, a command evicts for up to [`MAX_SLICES`] time
+/// slices, whose length is set by `maxmemory-eviction-tenacity`. One slice is not enough, because large values can be
+/// written faster than small ones are evicted.
 const OVERSHOOT_FRACTION: u64 = 128;
 const MAX_SLICES: usize = 64;
 
@@ -84,7 +85,7 @@ fn evict_for_ceiling(
         clock::note_wait();
         evict::evict_down_to(data, settings, ceiling_bytes, now_ms, changes);
         let before_bytes = std::mem::replace(&mut used_bytes, data.counted_bytes());
-        // If nothing was freed, the loop ends, too.
+        // If nothing was freed, tolerate the current usage so that the loop ends.
         tolerated_bytes = if used_bytes < before_bytes {
             ceiling_bytes + ceiling_bytes / OVERSHOOT_FRACTION
         } else {

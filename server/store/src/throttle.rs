@@ -16,9 +16,9 @@ thread_local! {
 /// Makes a background thread yield regularly if it shares a core with IO threads. Otherwise, commands would wait
 /// milliseconds for the scheduler to preempt it.
 ///
-/// After each yield, the thread runs for as long as the others just did. It thus gets all the time in which the IO
-/// threads are idle, and half of the core if they never are. If other processes compete for the core, it rarely yields,
-/// because it would get far less than its fair share.
+/// After each yield, the thread runs for as long as the yield lasted. It thus gets the whole core while the IO threads
+/// are idle, and half of it while they are busy. If other processes compete for the core, the thread rarely yields,
+/// because yielding would leave it far less than its fair share.
 pub struct Throttle {
     shares_a_core: bool,
     /// When the thread last resumed work.

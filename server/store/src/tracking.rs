@@ -7,10 +7,10 @@
 //!  SET a:1 ──▶ prefixes of `a:1`                (BCAST: all keys with the prefix)
 //! ```
 //!
-//! The clients that have read a key are in the side table of the key's slot, which is protected by the slot's
-//! lock. So a client that reads an old value is remembered before the key changes. Its thread writes the
-//! reply before it reads its mailbox, so the invalidation always follows the reply. The reply to the write
-//! [waits](session) for the invalidation.
+//! The clients that have read a key are recorded in the slot's *side table* (its per-key metadata), under the slot's
+//! lock. A client that reads the old value is therefore always recorded before the key changes. The client's thread
+//! writes the reply before checking its mailbox, so the invalidation always follows that reply. The writer's reply
+//! [waits](session) until the invalidation has been sent.
 //!
 //! Unlike in Redis, keys with the same name in different databases are tracked separately.
 
@@ -31,7 +31,7 @@ use table::KeyTable;
 /// All clients with CLIENT TRACKING ON, and what they track.
 #[derive(Default)]
 pub struct Tracking {
-    /// For each client, its thread, and whether it uses BCAST.
+    /// Maps each client ID to the client's thread and whether it uses BCAST.
     clients: RwLock<HashMap<u64, (usize, bool)>>,
     broadcasts: Broadcasts,
     table: KeyTable,
@@ -48,10 +48,10 @@ pub struct Summary {
 /// Changes that must be sent to clients with client-side caching.
 #[derive(Default)]
 pub struct Invalidations {
-    /// Clients that have read a changed key, the key, and whether a client changed it (otherwise the server
-    /// did, and NOLOOP does not apply).
+    /// One `(client, key, by_client)` entry for each client that has read a changed key. `by_client` is false if the
+    /// server itself changed the key, in which case NOLOOP does not apply.
     invalidated: Vec<(u64, Arc<[u8]>, bool)>,
-    /// The changed keys that match a BCAST prefix, each with whether a client changed it.
+    /// One `(key, by_client)` entry for each changed key that matches a BCAST prefix.
     all: Vec<(Arc<[u8]>, bool)>,
     /// A database was emptied.
     flushed: bool,
@@ -198,8 +198,8 @@ impl Tracking {
         self.broadcasts.collect(mailboxes, &mut changes.all, None, receipt);
     }
 
-    /// Builds the messages for clients that have read the changed keys. `no_loop` is the writer, if it has opted out of
-    /// its own changes.
+    /// Builds the messages for clients that have read the changed keys. `no_loop` is the ID of the writing client, if
+    /// it uses NOLOOP.
     fn address(&self, changes: &Invalidations, no_loop: Option<u64>) -> Vec<AddressedInvalidation> {
         let clients = self.clients.read();
         let mut messages = Vec::new();
@@ -222,7 +222,7 @@ impl Tracking {
     }
 }
 
-/// A client, its thread, and the [keys](Invalidation::keys) of a message for it.
+/// The recipient's client ID and thread, and the [keys](Invalidation::keys) to invalidate.
 type AddressedInvalidation = (u64, usize, Option<Arc<[u8]>>);
 
 fn array<'a>(keys: impl ExactSizeIterator<Item = &'a [u8]>) -> Arc<[u8]> {
@@ -231,8 +231,8 @@ fn array<'a>(keys: impl ExactSizeIterator<Item = &'a [u8]>) -> Arc<[u8]> {
     bytes.into()
 }
 
-/// Sends an invalidation to a client with tracking, or to the client that it redirects to. It names only keys
-/// that the client's user has read or may read.
+/// Sends an invalidation to a tracking client or its REDIRECT target. The message lists only keys that the client has
+/// read or has ACL permission to read.
 pub fn give_invalidation(
     mailboxes: &Mailboxes,
     session: &mut Session,
@@ -272,7 +272,7 @@ fn write_push(out: &mut Vec<u8>, keys: &[u8]) {
     out.extend_from_slice(keys);
 }
 
-/// Writes an invalidation to the target of a redirection. With RESP2, it must be in subscribed mode.
+/// Writes an invalidation to a REDIRECT target. A RESP2 target receives it only in subscribed mode.
 pub fn give_redirected(session: &Session, keys: &[u8], out: &mut Vec<u8>) {
     if session.resp() == Resp::V3 {
         write_push(out, keys);

@@ -1,8 +1,8 @@
 //! Blocked clients that wait for keys.
 //!
-//! If a blocking command finds no element, it registers a [`Waiter`]: the command, a copy of the session, and
-//! the keys. The side table of each key's slot has the client's ID, in the order of arrival. The waiter
-//! itself is in [`Waiters`]. The connection reads no commands until it gets the reply.
+//! If a blocking command finds no element, it registers a [`Waiter`]: the command, a copy of the session, and the keys.
+//! The waiter is stored in [`Waiters`], and the client's ID is queued under each key in the slot's *side table* (its
+//! per-key metadata). The connection reads no further commands until it gets the reply.
 //!
 //! ```text
 //!  BLPOP k 0 ──▶ wait ──▶ k's slot: [7, 9, …]          Waiters: 7 ─▶ command, keys, thread
@@ -10,21 +10,21 @@
 //!  RPUSH k v ──▶ Effects::ready ──▶ serve: 7's command runs here ──▶ log: RPUSH, LPOP ──▶ Mail::Unblock to 7's thread
 //! ```
 //!
-//! **The thread that makes a key ready runs the commands of the clients that wait for it**, after its own
-//! command, transaction or script, while the slots are still locked. It serves them in the order of arrival,
-//! whatever their threads are. So the log has the pop directly after the push, and no other client sees the
-//! element in between. If such a command makes another key ready, the clients of that key are next.
+//! **The thread that makes a key ready also runs the commands blocked on that key.** It does so after its own command,
+//! transaction or script, while the slots are still locked. Clients are served in arrival order, regardless of which
+//! thread owns them. The pop therefore directly follows the push in the log, and no other client sees the element in
+//! between. If an unblocked command makes another key ready, the clients blocked on that key are served next.
 //!
 //! **Invariant:** a waiter is added, run and removed only while the slots of all keys of its command are
 //! locked. So two threads cannot run it concurrently. When a client times out, either its waiter is
 //! still there and is removed, or the reply is already in the mailbox.
 //!
-//! Without cluster mode, the other keys of a waiting command can be in slots that are not locked. If these
-//! slots are free, they are locked in addition. Otherwise all slots are unlocked, and then locked in order.
-//! Other clients can see the element in this short time. A blocking command that finds it, but also finds
-//! older waiters, joins the queue (`must_queue` in `server/commands/src/exec/wait.rs`).
+//! Outside cluster mode, a blocked command may also use slots that the serving thread has not locked. The thread tries
+//! to lock those too. If that fails, it releases all its slots and then locks them in order. Other clients can see the
+//! element during this brief window. To preserve fairness, a blocking command that finds the element still queues
+//! behind any older waiters (`must_queue` in `server/commands/src/exec/wait.rs`).
 //!
-//! Threads that run no commands, like `cron`, ask the client's thread to serve it
+//! Threads that cannot run commands, such as `cron`, delegate this work to the blocked client's thread
 //! ([`Dataset::notify_waiters`]).
 
 use crate::Dataset;
@@ -51,7 +51,7 @@ pub struct Waiters {
     /// For each client, when to rerun its blocked command even if no key changes. XREADGROUP CLAIM needs this, because
     /// it waits for entries to become idle. May include clients that are no longer blocked.
     retries_ms: Mutex<HashMap<ClientId, i64>>,
-    /// Counts commands that end on a thread other than an IO thread.
+    /// Statistics for commands that are unblocked by a non-IO thread.
     stats: OnceLock<Arc<ThreadStats>>,
 }
 
@@ -59,7 +59,7 @@ pub struct Waiters {
 #[derive(Default)]
 pub struct Summary {
     pub keys: usize,
-    /// Keys whose deletion ends the wait, because a client waits for a stream's consumer group.
+    /// The number of keys whose deletion would unblock a client, which applies to streams read with XREADGROUP.
     pub keys_on_nokey: usize,
     pub with_deadline: usize,
 }
@@ -67,7 +67,7 @@ pub struct Summary {
 /// Running totals for the [`Summary`], so that INFO need not iterate over the waiters.
 #[derive(Default)]
 struct Counts {
-    /// The number of waiters, by the database and the hash of a key.
+    /// The number of waiters per (database, key hash).
     by_key: HashMap<(usize, u64), usize>,
     /// Like `by_key`, for waiters blocked on a consumer group.
     by_group_key: HashMap<(usize, u64), usize>,
@@ -95,6 +95,8 @@ impl Counts {
 }
 
 impl Waiters {
+    /// Registers a waiter.
+    ///
     /// Requires: the slots of the waiter's keys are locked.
     pub fn add(&self, stats: &Stats, waiter: Arc<Waiter>) {
         self.counts.lock().add(&waiter, 1);
@@ -106,12 +108,12 @@ impl Waiters {
         self.by_client.lock().get(&client).cloned()
     }
 
-    /// Runs the command of a waiting client again at `at_ms` or a little later.
+    /// Schedules a client's blocked command to run again at `at_ms` or shortly after.
     pub fn retry_at(&self, client: ClientId, at_ms: i64) {
         self.retries_ms.lock().insert(client, at_ms);
     }
 
-    /// Returns the first of these clients that can use a value of the type `found`, and its index.
+    /// Finds the first of `clients` that a value of type `found` can unblock. Returns its index and waiter.
     pub fn first_met_by(&self, clients: &[ClientId], found: Option<Type>) -> Option<(usize, Arc<Waiter>)> {
         let by_client = self.by_client.lock();
         clients.iter().enumerate().find_map(|(index, client)| {
@@ -154,7 +156,7 @@ pub fn timeout_reply(resp: Resp) -> Vec<u8> {
     out
 }
 
-/// Returns an error as a reply, which is the same in RESP2 and RESP3.
+/// Encodes an error reply. The encoding is the same in RESP2 and RESP3.
 pub fn error_reply(error: &ReplyError) -> Vec<u8> {
     let mut out = Vec::new();
     Reply::new(&mut out, Resp::V2).error(error);
@@ -188,8 +190,8 @@ impl Dataset {
         true
     }
 
-    /// Asks the thread of a blocked client to serve the clients that wait for `key`. For threads that cannot
-    /// run commands. The slot can still be locked.
+    /// Asks the first blocked client's thread to serve all clients blocked on `key`. Intended for threads that cannot
+    /// run commands. May be called while the slot is locked.
     pub(crate) fn notify_waiters(&self, side: &SideTables, db: usize, key: &[u8]) {
         if let Some(&first) = side.blocked.get(key).first()
             && let Some(waiter) = self.waiters.get(first)
@@ -214,14 +216,14 @@ impl Dataset {
         }
     }
 
-    /// Counts a blocked command that ended without running again.
+    /// Records statistics for a blocked command that ended without being rerun, for example on a timeout.
     pub fn count_unblocked(&self, stats: &ThreadStats, waiter: &Waiter, error: Option<&ReplyError>) {
         let command = &stats.commands[waiter.command.id];
         stats.processed.add(1);
         command.calls.add(1);
         let settings = self.settings();
         if settings.slowlog_slower_than_micros == 0 {
-            // The waiting time does not count for the slow log.
+            // Log a duration of 0, because the slow log excludes time spent blocked.
             let command = (waiter.command, waiter.argv.as_argv());
             let client = (waiter.session.peer(), waiter.session.name());
             self.stats.commandlog.note(&settings, clock::now_ms(), command, client, (LogKind::Slow, 0));
@@ -312,7 +314,7 @@ impl Dataset {
         self.forget_waiter(conn.session_mut());
         self.pubsub.forget(conn.session_mut());
         if let Some(feed) = conn.feed() {
-            // The log does not keep data for this replica any more.
+            // Release the log data that was retained for this replica.
             feed.close();
             self.log.trim();
         }

@@ -1,4 +1,4 @@
-//! WATCH: clients whose transactions fail when a key changes.
+//! WATCH: makes a client's transaction fail if a watched key changes.
 //!
 //! A WATCH is recorded in two places. Each slot has a *side table* that maps its watched keys to the IDs of the clients
 //! that watch them. [`Watches`] holds a flag for each of these clients, which is set when one of its keys changes
@@ -17,15 +17,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 #[derive(Default)]
 pub struct Watches {
-    /// For each client that watches keys, by its ID: whether one of these keys has changed. The session of the
-    /// client has a reference to the same flag.
+    /// Maps each watching client's ID to a flag that is set when one of its watched keys changes. The client's session
+    /// shares the flag.
     changed: Mutex<HashMap<u64, Arc<AtomicBool>>>,
-    /// The number of different keys in the side tables.
+    /// The number of distinct watched keys.
     keys: AtomicUsize,
 }
 
 impl Watches {
-    /// Returns the number of clients that watch keys, and the number of these keys.
+    /// Returns the number of watching clients and the number of watched keys.
     pub fn counts(&self) -> (usize, usize) {
         (self.changed.lock().len(), self.keys.load(Ordering::Relaxed))
     }
@@ -34,7 +34,7 @@ impl Watches {
         self.keys.load(Ordering::Relaxed) > 0
     }
 
-    /// Adds a client to the side table of a key. Returns false if it is there already.
+    /// Records in the side table that `client` watches `key`. Returns false if it already did.
     pub(crate) fn add(&self, side: &mut SideTables, key: &[u8], client: u64) -> bool {
         if side.watched.get(key).is_empty() {
             self.keys.fetch_add(1, Ordering::Relaxed);
@@ -42,7 +42,7 @@ impl Watches {
         side.watched.add(key, client)
     }
 
-    /// Removes a client from the side table of a key.
+    /// Removes `client` from the watchers of `key` in the side table.
     pub(crate) fn remove(&self, side: &mut SideTables, key: &[u8], client: u64) {
         if side.watched.remove(key, client) && side.watched.get(key).is_empty() {
             self.keys.fetch_sub(1, Ordering::Relaxed);
@@ -54,7 +54,8 @@ impl Watches {
         self.changed.lock().insert(session.id(), session.watch_flag());
     }
 
-    /// Ends the WATCH of a client, and returns its keys. The caller removes the client from their side tables.
+    /// Unregisters a client and returns the keys that it watched. The caller must remove the client from the side
+    /// tables.
     pub fn forget(&self, session: &mut Session) -> Vec<(usize, Box<[u8]>)> {
         if !session.watched().is_empty() {
             let mut changed = self.changed.lock();
@@ -87,11 +88,11 @@ impl Watches {
 }
 
 impl Dataset {
-    /// Ends the WATCH of all keys of a client.
+    /// Unwatches all of a client's keys.
     ///
-    /// A slot that a slow script has locked is left out, because the script may be running on this very thread.
-    /// The ID of the client then stays in the side table of that slot. It has no effect until the client uses
-    /// WATCH again.
+    /// Skips slots locked by a slow script, because waiting would deadlock if the script is running on this thread. The
+    /// client's ID then stays in that slot's side table. The stale entry has no effect until the client uses WATCH
+    /// again.
     ///
     /// Requires: no slot is locked.
     pub fn unwatch(&self, session: &mut Session) {

@@ -22,13 +22,13 @@ impl BatchClocks {
         }
     }
 
-    /// Sets or removes an upper limit on the result of [`BatchClocks::earliest`], as if a batch were running with that
-    /// time.
+    /// Sets or clears an upper bound on the result of [`BatchClocks::earliest`], as if a batch that started at
+    /// `limit_ms` were still running.
     pub fn set_limit(&self, limit_ms: Option<i64>) {
         self.limit_ms.store(limit_ms.unwrap_or(i64::MAX), Relaxed);
     }
 
-    /// Records that thread `index` has begun a batch with the time `now_ms`.
+    /// Records that thread `index` started a batch at `now_ms`.
     #[inline]
     pub fn set(&self, index: usize, now_ms: i64) {
         self.batches[index].store(now_ms, Relaxed);

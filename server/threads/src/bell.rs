@@ -1,4 +1,4 @@
-//! A wakeup signal for one thread, which is remembered if the thread is not waiting yet.
+//! A wakeup signal for one thread. A signal sent before the thread starts waiting is not lost.
 //!
 //! `tests/models` checks all thread interleavings of this file with loom.
 

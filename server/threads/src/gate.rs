@@ -10,8 +10,8 @@
 //!
 //! A function that needs exclusive access takes an [`ExclusiveProof`].
 //!
-//! **Order of locks:** `exclusive`, then the cells by index. A thread releases its own cell before it takes exclusive access, so
-//! two threads that want it cannot wait for each other.
+//! **Lock order:** `exclusive`, then the cells by index. A thread releases its own cell before requesting exclusive
+//! access, so two concurrent requests cannot deadlock.
 //!
 //! `tests/models` checks all thread interleavings of this file with loom.
 
@@ -25,7 +25,7 @@ use std::time::Duration;
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// How long [`Gate::try_enter`] waits.
 const ENTER_TIMEOUT: Duration = Duration::from_millis(5);
-/// The delay before another attempt, during which other threads continue.
+/// The delay between attempts to get exclusive access, which lets the other threads make progress.
 const RETRY: Duration = Duration::from_millis(2);
 
 /// The IO threads' locks. `S` is the per-thread state, which in the server is the thread's connections.
@@ -66,7 +66,7 @@ impl<S: Default> Gate<S> {
         self.threads.store(threads, Ordering::Release);
     }
 
-    /// Starts a batch of thread `index`.
+    /// Locks the cell of thread `index` so that the thread can run a batch of commands.
     #[inline]
     pub fn enter(&self, index: usize) -> OrderedGuard<'_, S> {
         OrderedGuard::new(Level::Gate, &self.cells[index])
@@ -92,7 +92,7 @@ impl<S: Default> Gate<S> {
     /// If one thread is running a slow command, this releases the locks taken so far and retries, so that the other
     /// threads need not wait for that command.
     ///
-    /// Requires: this thread holds no lock of the gate and no slot.
+    /// Requires: this thread holds no gate or slot locks.
     pub fn enter_exclusive(&self) -> Exclusive<'_, S> {
         loop {
             if let Some(exclusive) = self.try_enter_exclusive() {
@@ -103,7 +103,8 @@ impl<S: Default> Gate<S> {
     }
 
     /// Like [`Gate::enter_exclusive`], but returns `None` once `gives_up` returns true. The timeout quadruples with
-    /// each attempt, because threads that run slow commands back to back are never idle at the same time.
+    /// each attempt. A fixed timeout might never succeed, because threads that run slow commands back to back are never
+    /// all idle at once.
     pub fn enter_exclusive_unless(&self, gives_up: impl Fn() -> bool) -> Option<Exclusive<'_, S>> {
         let mut timeouts = 1_u32;
         loop {
@@ -149,8 +150,8 @@ impl<S> Exclusive<'_, S> {
 pub struct ExclusiveProof<'a>(PhantomData<&'a *const ()>);
 
 impl<'a> ExclusiveProof<'a> {
-    /// Returns a proof for as long as `access` is borrowed. Unlike with [`Exclusive::proof`], the connections can be
-    /// changed meanwhile.
+    /// Returns a proof that lives as long as the mutable borrow in `access`. Unlike [`Exclusive::proof`], this lets the
+    /// caller modify the connections while holding the proof.
     pub fn of(access: &&'a mut (impl ProvesExclusive + ?Sized)) -> ExclusiveProof<'a> {
         let _: ExclusiveProof<'_> = access.proof();
         ExclusiveProof(PhantomData)

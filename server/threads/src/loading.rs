@@ -7,10 +7,10 @@ use std::marker::PhantomData;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Loading {
     No,
-    /// Most commands fail with LOADING. A server begins in this state.
+    /// A load is in progress, and most commands fail with LOADING. The server starts in this state.
     #[default]
     Alone,
-    /// Clients are served from the old dataset (`async_loading`).
+    /// A load is in progress, and clients are served from the old dataset (`async_loading`).
     Beside,
 }
 
@@ -35,7 +35,7 @@ impl LoadState {
         SoleAccess(PhantomData)
     }
 
-    /// Begins to load a second dataset. If `is_served`, clients can read the old one meanwhile.
+    /// Records that a second dataset is being loaded. If `is_served` is true, clients can keep reading the old dataset.
     pub fn begin_second(&self, _: ExclusiveProof<'_>, is_served: bool) {
         self.0.store(if is_served { Loading::Beside } else { Loading::Alone });
     }

@@ -8,9 +8,9 @@ use std::io;
 pub struct Mailbox<M> {
     queue: Mutex<Vec<M>>,
     waker: Waker,
-    /// Whether the thread will check the queue before it next sleeps, so that it needs no wakeup. Relaxed ordering is
-    /// enough, because senders lock the queue before reading this flag, and the thread locks it after clearing the
-    /// flag.
+    /// Whether the receiver will check the queue before it next sleeps, and thus needs no wakeup. Relaxed ordering is
+    /// enough, because the queue's mutex provides the synchronization: senders lock it before reading this flag, and
+    /// the receiver locks it after clearing the flag.
     awake: AtomicBool,
 }
 
@@ -22,13 +22,13 @@ impl<M> Mailbox<M> {
     pub fn post(&self, mail: M) {
         self.queue.lock().push(mail);
         if !self.awake.swap(true, Ordering::Relaxed) {
-            // Fails only if the thread has ended.
+            // Ignore errors: waking fails only if the receiving thread has exited.
             let _ = self.waker.wake();
         }
     }
 
-    /// Runs `wait`, which polls for events. Its argument says whether it may block, and it must return whether the
-    /// waker fired. Returns whether there may be messages.
+    /// Polls for events by calling `wait`, and returns whether there may be messages. The closure is told whether it
+    /// may block, and must return whether the waker fired.
     #[inline]
     pub fn wait(&self, wait: impl FnOnce(bool) -> io::Result<bool>) -> io::Result<bool> {
         // A message that is sent after this store wakes the thread. An earlier message is found in the queue.

@@ -36,7 +36,7 @@ pub struct OrderedGuard<'a, T> {
 }
 
 impl<'a, T> OrderedGuard<'a, T> {
-    /// Waits for a lock of `level`.
+    /// Locks `mutex`, whose position in the lock order is `level`.
     #[inline]
     #[track_caller]
     pub fn new(level: Level, mutex: &'a Mutex<T>) -> OrderedGuard<'a, T> {
@@ -59,7 +59,7 @@ impl<'a, T> OrderedGuard<'a, T> {
         condition.wait(&mut self.guard);
     }
 
-    /// Like [`OrderedGuard::wait`], for a limited time.
+    /// Like [`OrderedGuard::wait`], but with a timeout.
     pub fn wait_for(&mut self, condition: &Condvar, at_most: Duration) {
         condition.wait_for(&mut self.guard, at_most);
     }

@@ -37,7 +37,8 @@ const CHECKED: [(&str, Asn1Type); 11] = [
     ("2.5.29.37", syntax::PURPOSES),
     (NETSCAPE_TYPE, Asn1Type::BitString),
 ];
-/// The extensions that OpenSSL allows to be critical, although it checks them only on request. Redis does not request it.
+/// Extensions that are ignored even if marked critical. OpenSSL accepts them, and enforces them only if the application
+/// opts in, which Redis does not.
 const IGNORED: [&str; 5] = [
     "2.5.29.32",            // certificatePolicies
     "2.5.29.33",            // policyMappings
@@ -79,7 +80,7 @@ struct IssuerHint {
     issuer: Option<DistinguishedName>,
 }
 
-/// The purposes that `openssl x509 -addtrust` and `-addreject` have stored after a certificate.
+/// The trusted and rejected purposes that `openssl x509 -addtrust` and `-addreject` append to a certificate.
 #[derive(Default, Debug)]
 struct StoredTrust {
     trusted: Option<Vec<String>>,
@@ -105,7 +106,7 @@ struct Extensions {
 #[derive(Debug)]
 pub struct Certificate {
     pub der: CertificateDer<'static>,
-    /// The common name, or another part of the subject, for messages.
+    /// The name shown in error messages: the common name, or else another attribute of the subject.
     pub title: String,
     /// The validity period, in Unix seconds.
     pub validity: RangeInclusive<i64>,
@@ -129,7 +130,7 @@ impl Certificate {
         Certificate::parse_first(der).and_then(|(certificate, rest)| rest.is_empty().then_some(certificate))
     }
 
-    /// Parses a certificate from a file, which may be followed by OpenSSL trust settings.
+    /// Parses a certificate read from a file. OpenSSL trust settings may follow the certificate.
     pub fn parse_stored(der: &[u8]) -> Option<Certificate> {
         let (certificate, rest) = Certificate::parse_first(der)?;
         let trust = if rest.is_empty() { StoredTrust::default() } else { StoredTrust::parse(rest)? };
@@ -175,7 +176,7 @@ impl Certificate {
         Some((certificate, rest))
     }
 
-    /// Whether this certificate names the other one as its issuer. The signature is not verified.
+    /// Whether this certificate names `other` as its issuer. The signature is not verified.
     pub fn names_as_issuer(&self, other: &Certificate) -> bool {
         fn agree<T: PartialEq>(one: Option<&T>, other: Option<&T>) -> bool {
             one.zip(other).is_none_or(|(one, other)| one == other)
@@ -269,7 +270,8 @@ impl Certificate {
     }
 }
 
-/// Whether the parts of a certificate that are not signed are valid DER. `x509-parser` ignores some of their bits.
+/// Whether the unsigned parts of a certificate are valid DER. This needs a separate check because `x509-parser` ignores
+/// some of their bits.
 fn has_strict_frame(der: &[u8]) -> bool {
     let signature = AnyRef::from_der(der).and_then(|certificate| {
         certificate.sequence(|fields| {

@@ -78,14 +78,14 @@ impl TrustStore {
         now: i64,
     ) -> Result<(), CertificateError> {
         let chain = self.chain(peer, sent, purpose, now)?;
-        // Check these first, so that the peer receives a specific TLS alert.
+        // Check the leaf's validity period first, so that the peer receives a specific TLS alert.
         if now > *peer.validity.end() {
             return Err(CertificateError::Expired);
         }
         if now < *peer.validity.start() {
             return Err(CertificateError::NotValidYet);
         }
-        // From the root down, so that a key is used only after a trusted one has signed it.
+        // Verify from the root down, so that no public key is used before its own certificate has been verified.
         for at in (0..chain.len()).rev() {
             let checked = self.check_signature(chain[at], chain.get(at + 1).copied());
             let checked = checked.and_then(|()| check_use(&chain, at, purpose, now));
@@ -104,7 +104,8 @@ impl TrustStore {
         issuers.take_while(|issuer| !issuer.is_self_signed()).take(LENGTH_MAX).collect()
     }
 
-    /// Follows the issuers up to a trusted root. Trusted certificates are preferred to those that were sent.
+    /// Builds the chain from `peer` up to a trusted root, preferring issuers in the trust store to those sent by the
+    /// peer.
     fn chain<'a>(
         &'a self,
         peer: &'a Certificate,
@@ -151,7 +152,8 @@ impl TrustStore {
         })
     }
 
-    /// Checks the key of a certificate, and its signature unless it is the last one.
+    /// Checks a certificate's key strength and signature. The signature check is skipped for the trust anchor, which
+    /// has no `issuer`.
     fn check_signature(
         &self,
         certificate: &Certificate,

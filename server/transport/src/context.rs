@@ -59,9 +59,9 @@ pub struct TlsOptions {
     pub session_timeout_seconds: u64,
 }
 
-/// The configurations of TLS connections.
+/// The rustls configuration for each kind of connection.
 pub struct TlsContext {
-    /// For connections of clients and replicas.
+    /// For incoming connections from clients and replicas.
     pub server: Arc<ServerConfig>,
     /// For the HTTP port. The handshake succeeds without a certificate, because health probes have none.
     pub http_server: Arc<ServerConfig>,
@@ -161,7 +161,7 @@ impl TlsContext {
 }
 
 impl TlsOptions {
-    /// Whether clients of the HTTP port need a certificate for more than health probes.
+    /// Whether HTTP clients need a certificate. Health probes are always exempt.
     pub fn http_needs_certificate(&self) -> bool {
         self.http_client_auth.unwrap_or(self.client_auth) == ClientAuth::Required
     }
@@ -258,7 +258,7 @@ fn algorithms() -> CryptoProvider {
 struct CommonConfig {
     suites: Vec<SupportedCipherSuite>,
     versions: Vec<&'static SupportedProtocolVersion>,
-    /// `None` without `tls-groups`.
+    /// The key exchange groups, or `None` if `tls-groups` is not set.
     groups: Option<key_exchange::Groups>,
     trusted: Arc<TrustStore>,
 }
@@ -307,7 +307,8 @@ impl CommonConfig {
         })
     }
 
-    /// Loads a certificate and its key. As in OpenSSL, a lone certificate's chain is completed from the trusted CAs.
+    /// Loads a certificate and its key. If the file holds only the leaf certificate, the chain is completed from the
+    /// trusted CAs, as in OpenSSL.
     fn identity(
         &self,
         names: &FileNames,
@@ -378,14 +379,14 @@ impl CommonConfig {
             None => builder.with_no_client_auth(),
         };
         config.enable_sni = false;
-        // Like Redis, never resume outgoing sessions. With `tls-session-caching no`, Redis issues tickets, but aborts
-        // handshakes that use them.
+        // Like Redis, never resume outgoing sessions. Resuming could fail: a Redis server with `tls-session-caching no`
+        // issues tickets, but aborts handshakes that use them.
         config.resumption = Resumption::disabled();
         Ok(config)
     }
 }
 
-/// Whether the public key verifies what the private key signs.
+/// Checks that the keys form a pair by signing and verifying a test message.
 fn are_a_pair(private: &dyn SigningKey, public: &PublicKey) -> bool {
     const MESSAGE: &[u8] = b"balas key check";
     let Some(signer) = private.choose_scheme(&SCHEMES.map(|scheme| scheme.name)) else { return false };

@@ -1,4 +1,4 @@
-//! Decrypts private keys that have a password.
+//! Decrypts password-protected private keys.
 
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
@@ -9,7 +9,7 @@ use pkcs8::{AlgorithmIdentifierRef, EncryptedPrivateKeyInfoRef, ObjectIdentifier
 use sha1::{Digest, Sha1};
 use thiserror::Error;
 
-/// `PBE-SHA1-3DES`, of PKCS #12.
+/// The OID of the PKCS #12 encryption scheme `PBE-SHA1-3DES`.
 const SHA1_3DES: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.12.1.3");
 const PBES2: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.5.13");
 
@@ -29,7 +29,7 @@ impl From<der::Error> for DecryptError {
     }
 }
 
-/// Decrypts the section `ENCRYPTED PRIVATE KEY`.
+/// Decrypts a PKCS #8 key from an `ENCRYPTED PRIVATE KEY` PEM section.
 pub(crate) fn pkcs8(der: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
     let (algorithm, data) = AnyRef::from_der(der)?.sequence(|fields| {
         der::Result::Ok((AlgorithmIdentifierRef::decode(fields)?, <&OctetStringRef>::decode(fields)?))
@@ -58,7 +58,7 @@ pub(crate) fn traditional(data: &[u8], info: &str, password: &str) -> Result<Vec
     let iv: Vec<u8> =
         (0..iv.len()).step_by(2).map(byte).collect::<Option<_>>().ok_or(DecryptError::Damaged)?;
     let salt = iv.get(..8).ok_or(DecryptError::Damaged)?;
-    // OpenSSL's EVP_BytesToKey with one round.
+    // Derive the key like OpenSSL's `EVP_BytesToKey`, with MD5 and one iteration.
     let next =
         |last: &[u8]| Md5::new().chain_update(last).chain_update(password).chain_update(salt).finalize();
     let key = [next(&[]), next(&next(&[]))].concat();
@@ -71,7 +71,7 @@ pub(crate) fn traditional(data: &[u8], info: &str, password: &str) -> Result<Vec
     }
 }
 
-/// Decrypts with as many bytes of `key` as the cipher takes.
+/// Decrypts `data` in CBC mode, truncating `key` to the cipher's key size.
 fn decrypt<C: BlockCipherDecrypt + KeyInit>(
     key: &[u8],
     iv: &[u8],
@@ -101,7 +101,7 @@ fn pkcs12_bytes(password: &str, salt: &[u8], rounds: u32, purpose: u8) -> Vec<u8
     let password: Vec<u8> = password.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect();
     let mut input = [blocks(salt), blocks(&password)].concat();
     let first = hash(&input);
-    // Treat each block as a big-endian integer, and add the repeated first hash plus 1.
+    // Add B + 1 to each block as big-endian integers, where B is the first hash repeated to fill a block.
     for block in input.chunks_mut(BLOCK_BYTES) {
         let mut carry = 1;
         for (byte, addend) in block.iter_mut().zip(blocks(&first)).rev() {

@@ -1,8 +1,8 @@
-//! Errors in the configuration of TLS.
+//! TLS configuration errors.
 
 use thiserror::Error;
 
-/// The reason why TLS cannot be used as configured. The text names the directive.
+/// An error in the TLS configuration. The message names the offending directive.
 #[derive(Debug, Error)]
 pub enum TlsError {
     #[error("No {0} configured!")]

@@ -5,7 +5,7 @@ use rustls::pki_types::ServerName;
 use std::net::IpAddr;
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
-/// What a tool checks in the certificate of a server.
+/// How strictly a command-line tool verifies the server's certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ServerCheck {
     Nothing,

@@ -4,7 +4,7 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerInco
 use std::fmt::Debug;
 use std::io;
 
-/// A rustls error, wrapped in an [`io::Error`].
+/// A rustls error with a readable message, used as the payload of an [`io::Error`].
 #[derive(Debug, thiserror::Error)]
 #[error("{}", describe(.0))]
 pub struct Failure(pub Error);

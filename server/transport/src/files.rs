@@ -64,7 +64,7 @@ pub(crate) fn system_certificates() -> Vec<Certificate> {
     rustls_native_certs::load_native_certs().certs.iter().filter_map(|der| Certificate::parse(der)).collect()
 }
 
-/// Whether this is a name such as `5ad8a5d6.0`.
+/// Whether `name` has the format that `openssl rehash` generates, such as `5ad8a5d6.0`.
 fn is_hash_name(name: &str) -> bool {
     name.split_once('.').is_some_and(|(hash, number)| {
         hash.len() == 8

@@ -7,11 +7,11 @@ use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
-/// The server's default groups. P-384 is omitted because rustls would insist on it, which costs an extra round trip and
-/// takes three times as long.
+/// The server's default groups. P-384 is omitted because rustls would ask some clients to retry with it. The retry
+/// costs an extra round trip, and P-384 takes three times as long.
 pub(crate) static SERVER_GROUPS: [&dyn SupportedKxGroup; 2] = [X25519, SECP256R1];
-/// The client's default groups. In TLS 1.2, a server can use its certificate only if the client offers that
-/// certificate's curve.
+/// The client's default groups. All supported curves are included, because a TLS 1.2 server can use its certificate
+/// only if the client offers that certificate's curve.
 pub(crate) static CLIENT_GROUPS: [&dyn SupportedKxGroup; 4] = [X25519, SECP256R1, SECP384R1, &P521];
 
 /// OpenSSL's names for the groups of [`CLIENT_GROUPS`].

@@ -7,7 +7,8 @@
 //!                                                └─▶ ServerConfig, ClientConfig   for the bus, which runs on tokio
 //! ```
 //!
-//! A [`TlsContext`] never changes. New certificates make a new context, and existing connections keep theirs.
+//! A [`TlsContext`] is immutable. Reloading certificates creates a new context, while existing connections keep using
+//! the old one.
 
 mod failure;
 mod error;

@@ -20,7 +20,7 @@ pub(crate) fn protocols(text: &str) -> Result<Vec<&'static SupportedProtocolVers
     if versions.is_empty() { Ok(vec![&TLS13, &TLS12]) } else { Ok(versions) }
 }
 
-/// A cipher suite of TLS 1.2, with OpenSSL's name.
+/// A TLS 1.2 cipher suite and its OpenSSL name.
 struct Cipher {
     name: &'static str,
     /// The cipher list keywords that select this suite. `RSA` and `SHA256` are absent, because in OpenSSL they mean RSA
@@ -32,7 +32,7 @@ struct Cipher {
 /// The keywords that select every suite, because all of them are strong ECDHE suites with authenticated encryption.
 const ALL: &[&str] = &["ALL", "DEFAULT", "HIGH", "TLSv1.2", "kECDHE", "kEECDH", "ECDHE", "EECDH", "ECDH"];
 
-/// The suites of TLS 1.2, in OpenSSL's order.
+/// The supported TLS 1.2 suites, in OpenSSL's order of preference.
 const CIPHERS: [Cipher; 6] = [
     Cipher {
         name: "ECDHE-ECDSA-AES256-GCM-SHA384",
@@ -78,13 +78,13 @@ impl Cipher {
     }
 }
 
-/// Splits a cipher list. `!` and `@` begin a new word, also without a separator.
+/// Splits a cipher list into entries. `!` and `@` start a new entry even without a preceding separator.
 fn words(text: &str) -> Vec<String> {
     let text = text.replace('!', ":!").replace('@', ":@");
     text.split([':', ',', ';', ' ']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// Returns the bits of security that `@SECLEVEL` in a cipher list demands. Levels below 2 count as 2.
+/// Returns the minimum security strength, in bits, set by `@SECLEVEL` in a cipher list. Levels below 2 count as 2.
 pub(crate) fn least_strength(text: &str) -> usize {
     match words(text).iter().rev().find_map(|word| word.strip_prefix("@SECLEVEL=")) {
         Some("3") => 128,

@@ -25,7 +25,7 @@ pub enum CertificateName {
 }
 
 impl CertificateName {
-    /// Returns the names in a certificate. There may be several URIs, but only the first common name counts, as in Valkey.
+    /// Returns the certificate's candidate user names: all URIs, or only the first common name, as in Valkey.
     pub fn of(self, certificate: &CertificateDer<'_>) -> Vec<String> {
         let Some(certificate) = parse(certificate) else { return Vec::new() };
         match self {
@@ -52,9 +52,9 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>>
 /// A certificate's serial number and expiry time, for INFO.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CertificateSummary {
-    /// In hexadecimal digits.
+    /// The serial number, in hexadecimal.
     pub serial: String,
-    /// In seconds since 1970.
+    /// The expiry time, in Unix seconds.
     pub expires: i64,
 }
 
@@ -72,7 +72,7 @@ impl CertificateSummary {
 /// Verifies a peer's certificate against the trusted CAs.
 #[derive(Debug)]
 pub(crate) struct PeerVerifier {
-    /// `None` accepts any certificate, as long as the peer has its private key.
+    /// The trusted CAs. If `None`, any certificate is accepted, as long as the peer holds the matching private key.
     pub trusted: Option<Arc<TrustStore>>,
     /// Whether a client must have a certificate.
     pub is_mandatory: bool,
@@ -101,7 +101,7 @@ impl PeerVerifier {
     }
 }
 
-/// Verifies that the other side has the private key of its certificate.
+/// Verifies the handshake signature, which proves that the peer holds its certificate's private key.
 fn verify_handshake(
     version: ProtocolVersion,
     message: &[u8],

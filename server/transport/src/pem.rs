@@ -1,4 +1,4 @@
-//! The sections of a PEM file. As in OpenSSL, everything outside of them is ignored, in any encoding.
+//! Splits a PEM file into sections. As in OpenSSL, text outside the sections is ignored, regardless of its encoding.
 
 use base64ct::{Base64, Encoding};
 use thiserror::Error;
@@ -21,10 +21,10 @@ pub(crate) enum PemError {
     Binary,
 }
 
-/// Returns the sections whose labels are wanted.
+/// Returns the sections whose labels satisfy `is_wanted`.
 pub(crate) fn sections(file: &[u8], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Section>, PemError> {
     let text = String::from_utf8_lossy(file);
-    // Concatenated files can contain several byte order marks.
+    // Strip a byte order mark from every line, because concatenated files can contain several.
     let mut lines = text.split(['\n', '\r']).map(|line| line.trim_start_matches('\u{feff}').trim_end());
     let mut sections = Vec::new();
     while let Some(line) = lines.next() {

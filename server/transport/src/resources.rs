@@ -28,13 +28,17 @@ pub(crate) struct Resources {
 }
 
 impl Resources {
-    /// Requires: the value has the syntax `ADDRESS_BLOCKS`.
+    /// Parses the IP address extension.
+    ///
+    /// Requires: `value` conforms to `syntax::ADDRESS_BLOCKS`.
     pub(crate) fn of_addresses(value: &Any<'_>) -> Resources {
         let claims = address_claims(value);
         Resources { families: claims.iter().flat_map(BTreeMap::keys).cloned().collect(), claims }
     }
 
-    /// Requires: the value has the syntax `AS_NUMBERS`. Its two fields are the families.
+    /// Parses the AS number extension, treating each of its two fields as a family.
+    ///
+    /// Requires: `value` conforms to `syntax::AS_NUMBERS`.
     pub(crate) fn of_numbers(value: &Any<'_>) -> Resources {
         let claim = |field: &Any<'_>| {
             Some((vec![field.tag().0 as u8], Claim::of(elements(field.data)?.first()?, number_range)?))
@@ -65,7 +69,7 @@ fn is_family_nested(chain: &[Option<&Resources>], family: &[u8]) -> bool {
         }
         is_inherited = matches!(claim, Some(Claim::Inherited));
     }
-    // The root has no issuer to inherit from.
+    // Reject an inherited claim in the root, which has no issuer to inherit from.
     !is_inherited
 }
 
@@ -75,7 +79,7 @@ fn contains(ranges: &[Range], range: &Range) -> bool {
 }
 
 impl Claim {
-    /// Returns `None` if the value is not in the canonical form.
+    /// Parses a claim. Returns `None` if `value` is not in canonical form.
     fn of(value: &Any<'_>, range_of: impl Fn(&Any<'_>) -> Option<Range>) -> Option<Claim> {
         if value.tag() == Tag::Null {
             return Some(Claim::Inherited);
@@ -128,7 +132,7 @@ fn address_range(value: &Any<'_>, address_bytes: usize) -> Option<Range> {
     (!is_prefix).then_some(first..=last)
 }
 
-/// Reads a number, or the two ends of a range.
+/// Parses a single AS number or a range of AS numbers.
 fn number_range(value: &Any<'_>) -> Option<Range> {
     let number = |integer: &Any<'_>| integer.as_u128().ok();
     if value.tag() == Tag::Integer {

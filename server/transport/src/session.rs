@@ -5,9 +5,8 @@
 //!  socket ◀── unsent (encrypted)  ◀──────────────────────── write()
 //! ```
 //!
-//! An idle connection holds no buffers. All connections on a thread share scratch buffers, and keep only leftover
-//! bytes.
-//! A session works with blocking and with non-blocking sockets.
+//! An idle connection holds no buffers. The connections on a thread share scratch buffers, and each stores only its own
+//! leftover bytes. Sessions work with both blocking and non-blocking sockets.
 
 use crate::failure::fault;
 use rustls::client::UnbufferedClientConnection;
@@ -24,19 +23,19 @@ use std::sync::Arc;
 
 /// The maximum size of one read from the socket.
 const READ_BYTES: usize = 64 * 1024;
-/// The maximum plaintext per write, which is one TLS record. Data that the socket does not accept stays in the session,
-/// where output buffer limits do not count it.
+/// The maximum plaintext per write: one TLS record. It is kept small because data that the socket does not accept stays
+/// in the session, where output buffer limits do not apply.
 const WRITE_BYTES: usize = 16 * 1024;
 
 thread_local! {
-    /// Encrypted data from the socket, and encrypted data for the socket.
+    /// Scratch buffers for incoming and outgoing ciphertext, in that order.
     static BUFFERS: RefCell<(Vec<u8>, Vec<u8>)> = const { RefCell::new((Vec::new(), Vec::new())) };
 }
 
 /// The result of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Received {
-    /// 0 at the end of the stream.
+    /// The number of plaintext bytes read, or 0 at the end of the stream.
     pub bytes: usize,
     /// Whether the caller should read again, because more data may be available without another readiness event.
     pub more: bool,
@@ -55,9 +54,9 @@ pub struct TlsSession {
     decrypted: Vec<u8>,
     /// Encrypted data that the socket did not accept yet.
     unsent: Vec<u8>,
-    /// The other side has ended its stream.
+    /// The peer has closed its side of the connection.
     is_ended: bool,
-    /// The other side has violated the protocol, or was refused.
+    /// A fatal TLS error has occurred: the peer violated the protocol or was rejected.
     has_failed: bool,
 }
 
@@ -88,7 +87,7 @@ impl TlsSession {
         }
     }
 
-    /// Returns the certificate of the other side, if it has sent one.
+    /// Returns the peer's certificate, if it sent one.
     pub fn peer_certificate(&self) -> Option<&CertificateDer<'static>> {
         self.common().peer_certificates()?.first()
     }
@@ -202,8 +201,8 @@ impl TlsSession {
         self.exchange_with(socket, &mut kept, buf, outgoing)
     }
 
-    /// Processes encrypted data from the socket, and sends what the protocol and `outgoing` require. Returns how much
-    /// decrypted data is in `buf`.
+    /// Processes ciphertext from the socket, then sends any pending protocol messages and `outgoing`. Returns the
+    /// number of plaintext bytes written to `buf`.
     fn exchange_with(
         &mut self,
         socket: &mut impl Write,
@@ -259,7 +258,7 @@ enum Outgoing<'a> {
     End,
 }
 
-/// The buffers of one exchange.
+/// The buffers used during one call to `exchange_with`.
 struct ExchangeBuffers<'a> {
     to_send: Vec<u8>,
     buf: &'a mut [u8],
@@ -278,7 +277,8 @@ enum NextStep {
 }
 
 impl Connection {
-    /// Performs one step of the protocol. Returns how much of `encrypted` was used.
+    /// Advances the TLS state machine by one step. Returns the number of bytes consumed from `encrypted`, and what to
+    /// do next.
     fn step(
         &mut self,
         encrypted: &mut [u8],
@@ -331,7 +331,7 @@ impl ExchangeBuffers<'_> {
             Ok(ConnectionState::WriteTraffic(mut traffic)) => {
                 self.encrypt(&mut traffic).map(|()| NextStep::Wait)
             }
-            // Early data is never accepted.
+            // The remaining states need no action, because early data is never accepted.
             Ok(_) => Ok(NextStep::Wait),
         };
         (discard, next)
@@ -374,7 +374,7 @@ impl ExchangeBuffers<'_> {
     }
 }
 
-/// Writes until everything is written or the socket accepts no more. Returns the number of bytes.
+/// Writes as much of `bytes` as the socket accepts. Returns the number of bytes written.
 pub fn write_some(socket: &mut impl Write, bytes: &[u8]) -> io::Result<usize> {
     let mut written = 0;
     while written < bytes.len() {

@@ -119,7 +119,7 @@ impl Algorithm {
         )
     }
 
-    /// Returns the strength in bits, as OpenSSL's security levels count it.
+    /// Returns the security strength in bits, as defined by OpenSSL's security levels.
     pub fn strength(self) -> usize {
         match self {
             Algorithm::RsaPkcs1(hash) | Algorithm::RsaPss { hash, .. } | Algorithm::Ecdsa(hash) => {
@@ -130,12 +130,12 @@ impl Algorithm {
     }
 }
 
-/// Formats an OID as `1.2.3`. Its length is limited, because formatting takes quadratic time.
+/// Formats an OID as `1.2.3`. Returns a placeholder for a very long OID, because formatting takes quadratic time.
 pub(crate) fn dotted(oid: &Oid<'_>) -> String {
     if oid.as_bytes().len() <= 64 { oid.to_id_string() } else { "(too long)".to_owned() }
 }
 
-/// Returns the name of an algorithm or curve that is not supported.
+/// Returns a readable name for an unsupported algorithm or curve, for error messages.
 fn name_of(oid: &Oid<'_>) -> String {
     let id = dotted(oid);
     let name = match id.as_str() {
@@ -165,7 +165,7 @@ pub(crate) struct Scheme {
 pub(crate) const RSA_PSS_PSS: [SignatureScheme; 3] =
     [SignatureScheme::Unknown(0x0809), SignatureScheme::Unknown(0x080a), SignatureScheme::Unknown(0x080b)];
 
-/// The schemes that are offered to peers, the preferred one first.
+/// The schemes offered to peers, in order of preference.
 pub(crate) const SCHEMES: [Scheme; 13] = {
     use SignatureScheme as Name;
     const fn scheme(name: Name, algorithm: Algorithm, key: KeyType) -> Scheme {
@@ -209,7 +209,7 @@ impl Scheme {
 #[derive(Clone, Debug)]
 pub struct PublicKey {
     pub kind: KeyType,
-    /// In bits, as OpenSSL's security levels count it.
+    /// The security strength in bits, as defined by OpenSSL's security levels.
     pub strength: usize,
     bytes: Vec<u8>,
 }

@@ -12,7 +12,7 @@ use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 use sha2::Sha256;
 use std::sync::Arc;
 
-/// Returns `None` if the key is damaged, or of a type that is not supported.
+/// Parses a private key for signing. Returns `None` if the key is malformed or of an unsupported type.
 pub(crate) fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
     any_supported_type(der).ok().or_else(|| Some(Arc::new(SharedKey(Arc::new(Key::parse(der)?)))))
 }
@@ -45,8 +45,8 @@ impl Key {
         Some(Key::Rsa(rsa::PrivateKey::from_pkcs1_der(der).ok()?, scheme))
     }
 
-    /// Parses an EC key. Curves are tried from smallest to largest, because a key is too long to parse as any smaller
-    /// curve.
+    /// Parses an EC key by trying the curves from smallest to largest. The first match is the right curve, because a
+    /// key is too long to be valid for any smaller one.
     fn on_curve(der: &[u8]) -> Option<Key> {
         let key = p256::SecretKey::from_sec1_der(der).map(|key| Key::P256(key.into()));
         let key = key.or_else(|_| p384::SecretKey::from_sec1_der(der).map(|key| Key::P384(key.into())));

@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
-/// A plain or encrypted connection. The timeouts of its socket apply.
+/// A plain TCP or TLS connection. Reads and writes honor the socket's timeouts.
 pub struct Stream {
     socket: TcpStream,
     tls: Option<Box<TlsSession>>,

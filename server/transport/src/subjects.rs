@@ -5,8 +5,7 @@ use crate::syntax::elements;
 use x509_parser::asn1_rs::{Any, FromDer, Tag};
 use x509_parser::prelude::{GeneralName, GeneralSubtree, NameConstraints, X509Name};
 
-/// The name of a subject or issuer. As in OpenSSL, names that differ in case, in white space or in the encoding of their
-/// strings are equal.
+/// The name of a subject or issuer. As in OpenSSL, comparisons ignore case, extra whitespace and string encoding.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DistinguishedName(Vec<Vec<Attribute>>);
 
@@ -41,7 +40,7 @@ impl DistinguishedName {
     }
 }
 
-/// Decodes any of the string types of ASN.1.
+/// Decodes an ASN.1 string.
 pub(crate) fn text_of(value: &Any<'_>) -> Option<String> {
     let of_width = |width: usize| {
         let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte));
@@ -65,7 +64,7 @@ pub(crate) enum Name {
     Host(String),
     Directory(DistinguishedName),
     Uri(String),
-    /// In a constraint, the mask follows the address.
+    /// An IP address. In a constraint, the address is followed by a netmask.
     Address(Vec<u8>),
     /// An `otherName`, identified by its type OID. Its value cannot be compared.
     Other(String),
@@ -88,7 +87,7 @@ impl Name {
             GeneralName::URI(uri) => Name::Uri((*uri).to_owned()),
             GeneralName::IPAddress(address) => Name::Address(address.to_vec()),
             GeneralName::OtherName(oid, value) if dotted(oid) == SMTP_UTF8_MAILBOX => {
-                // The string is inside of an explicit tag.
+                // Unwrap the explicit tag around the string.
                 let string = Any::from_der(value).and_then(|(_, tagged)| Any::from_der(tagged.data));
                 Name::Mailbox(string.ok().and_then(|(_, string)| text_of(&string)))
             }
@@ -100,7 +99,8 @@ impl Name {
         }
     }
 
-    /// Whether a constraint applies to this name. Each type of `otherName` is a kind of its own.
+    /// Whether `constraint` applies to this kind of name. An `otherName` constraint applies only to names with the same
+    /// type OID.
     fn is_subject_to(&self, constraint: &Name) -> bool {
         match (self, constraint) {
             (Name::Other(own_type), Name::Other(other_type)) => own_type == other_type,
@@ -109,7 +109,7 @@ impl Name {
         }
     }
 
-    /// Returns the tag of the name in ASN.1.
+    /// Returns the ASN.1 tag for this kind of name.
     fn kind(&self) -> u32 {
         match self {
             Name::Other(_) => 0,
@@ -185,7 +185,8 @@ pub(crate) struct Constraints {
 }
 
 impl Constraints {
-    /// `value` is the raw form of `extension`, which is needed for the fields that `x509-parser` skips.
+    /// Extracts the constraints from `extension`. `value` is the extension's raw ASN.1, needed for fields that
+    /// `x509-parser` skips.
     pub(crate) fn of(extension: &NameConstraints<'_>, value: &Any<'_>) -> Constraints {
         let names = |trees: &Option<Vec<GeneralSubtree<'_>>>| {
             trees.iter().flatten().map(|tree| Name::of(&tree.base)).collect()

@@ -1,5 +1,6 @@
-//! ASN.1 syntax checks for the extensions that OpenSSL always decodes (RFC 5280, RFC 3779). `x509-parser` alone accepts
-//! extra fields, wrong tags and malformed names. As in OpenSSL, BER and trailing bytes are allowed.
+//! ASN.1 syntax checks for the extensions that OpenSSL always decodes (RFC 5280, RFC 3779). The checks are needed
+//! because `x509-parser` accepts extra fields, wrong tags and malformed names. As in OpenSSL, BER and trailing bytes
+//! are allowed.
 
 use Asn1Type::*;
 use x509_parser::asn1_rs::{Any, Class, FromBer, Tag};
@@ -19,7 +20,7 @@ pub(crate) enum Asn1Type {
     SequenceOf(&'static Asn1Type),
     SetOf(&'static Asn1Type),
     Choice(&'static [Asn1Type]),
-    /// Requires: this is a field of a `Sequence`.
+    /// An optional field. Valid only directly inside a `Sequence`.
     Optional(&'static Asn1Type),
     Implicit(u32, &'static Asn1Type),
     Explicit(u32, &'static Asn1Type),
@@ -135,7 +136,7 @@ fn are_fields(values: &[Any<'_>], fields: &[Asn1Type]) -> bool {
     all_fit && values.next().is_none()
 }
 
-/// Splits the content of a sequence or a set.
+/// Splits the contents of a sequence or set into its elements.
 pub(crate) fn elements(mut bytes: &[u8]) -> Option<Vec<Any<'_>>> {
     let mut elements = Vec::new();
     while !bytes.is_empty() {

@@ -67,7 +67,7 @@ impl AccessError {
     }
 }
 
-/// Whether protected mode allows only clients on the same machine.
+/// Whether protected mode is in effect, which restricts access to clients on the same machine.
 pub fn is_protected(settings: &Settings, acl: &Acl) -> bool {
     settings.protected_mode && acl.default.rules().needs_no_password
 }
@@ -83,15 +83,15 @@ pub fn relies_on_certificates(settings: &Settings, acl: &Acl) -> bool {
 /// Prevents DNS rebinding, by rejecting host names that another website could control. Such a site could point its name
 /// at this node, and read responses through the browser of a user who can reach the node.
 ///
-/// The port does not matter, because containers and tunnels change it.
+/// The port is ignored, because containers and tunnels often remap it.
 pub fn check_host(settings: &Settings, request: &Request) -> Result<(), AccessError> {
-    // Browsers always send this header.
+    // Allow a request without `Host`: it cannot have come from a browser.
     let Some(host) = request.headers.get("host") else { return Ok(()) };
     let name = host.to_str().ok().and_then(host_name).ok_or(AccessError::ForeignHost)?;
     let is_address = name.parse::<IpAddr>().is_ok() || name == "localhost";
     let is_known = name.eq_ignore_ascii_case(&settings.cluster_announce_hostname)
         || is_listed(&name, &settings.http_dashboard_hosts);
-    // With TLS, the browser has compared the name with the node's certificate.
+    // Any name is safe over TLS, because the browser has verified it against the node's certificate.
     if request.is_tls || is_address || is_known { Ok(()) } else { Err(AccessError::ForeignHost) }
 }
 
@@ -100,8 +100,8 @@ pub fn anonymous(acl: &Acl) -> Option<Arc<User>> {
     acl.default.rules().needs_no_login().then(|| acl.default.clone())
 }
 
-/// Checks a password like AUTH, including the delay after failures and the ACL log and audit log entries. The entries
-/// show the command as `HTTP`.
+/// Checks a password as AUTH does: it delays failed attempts and writes to the ACL and audit logs. The log entries show
+/// the command as `HTTP`.
 pub async fn log_in(
     server: &Server,
     request: &Request,
@@ -155,7 +155,7 @@ pub fn is_allowed(user: &User, command: &[&str]) -> bool {
     command_of(argv).is_some_and(|found| user.check(found, argv, DatabaseScope::FIRST).is_ok())
 }
 
-/// Finds a command or subcommand by its original name, which ACL rules use.
+/// Looks up a command or subcommand by its original name. Like ACL rules, this ignores `rename-command`.
 fn command_of(argv: Argv<'_>) -> Option<&'static Command> {
     let container = table().original(argv.name())?;
     Some(argv.iter().nth(1).and_then(|name| container.subcommand(name)).unwrap_or(container))

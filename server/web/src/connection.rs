@@ -31,7 +31,7 @@ use transport::CertificateSummary;
 /// ports.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const BODY_BYTES_MAX: usize = 16 << 10;
-/// Applies separately to the TLS handshake, a request's headers and its body.
+/// The read timeout, applied separately to the TLS handshake, the request headers and the request body.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum time from one request to the next, including sending the response.
@@ -50,7 +50,8 @@ pub(crate) struct Shared {
 #[derive(Clone, Copy)]
 enum Transport {
     Plain,
-    /// `certificate_expires` is the Unix time at which the client's certificate expires, if it has sent one.
+    /// `certificate_expires` is the client certificate's expiry in Unix seconds, or `None` if the client sent no
+    /// certificate.
     Tls {
         certificate_expires: Option<i64>,
     },
@@ -95,9 +96,9 @@ impl Connection<'_> {
         });
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
-        // The buffer size alone is not an exact limit, because one read can exceed it.
+        // Set both limits: the buffer size alone is inexact, because a single read can exceed it.
         http.max_header_size(HEAD_BYTES_MAX).max_buf_size(HEAD_BYTES_MAX);
-        // Clients such as `nc` shut down their write side after sending the request.
+        // Allow half-closed connections: clients such as `nc` shut down their write side after sending the request.
         http.half_close(true);
         tokio::select! {
             ended = http.serve_connection(TokioIo::new(stream), service) => ended.map_err(io::Error::other),

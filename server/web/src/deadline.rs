@@ -3,8 +3,8 @@
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// A deadline that can be postponed. hyper limits only the time for reading the headers, so a client that does not read
-/// its response could keep the connection forever.
+/// A renewable deadline. hyper's own timeout covers only reading the headers, so without this, a client that never
+/// reads its response could hold the connection open forever.
 #[derive(Default)]
 pub(crate) struct Deadline(Notify);
 

@@ -19,7 +19,8 @@ impl Encoding {
         Encoding::choose(&headers.collect::<Vec<_>>().join(","))
     }
 
-    /// `accepted` is a list such as `br, gzip;q=0.5, *;q=0`. The weight 0 forbids an encoding.
+    /// Chooses the encoding from an `Accept-Encoding` value such as `br, gzip;q=0.5, *;q=0`. A weight of 0 forbids an
+    /// encoding.
     fn choose(accepted: &str) -> Encoding {
         let weight_of = |wanted: &str| {
             let mut entries =
@@ -31,7 +32,7 @@ impl Encoding {
         if weight.is_some_and(|weight| weight > 0.0) { Encoding::Gzip } else { Encoding::Plain }
     }
 
-    /// Creates a response with the status 200.
+    /// Creates a 200 response with `body` in this encoding.
     pub(crate) fn respond(self, content_type: &'static str, body: Vec<u8>) -> Response {
         let compressed = (self == Encoding::Gzip).then(|| compress(&body).ok()).flatten();
         let is_compressed = compressed.is_some();

@@ -70,10 +70,11 @@ impl From<WriteRefusal> for ProbeFailure {
     }
 }
 
-/// Answers `/healthz`. It fails only if a restart could help, or if Redis would have exited.
+/// Answers the liveness probe, `/healthz`. It fails only if a restart could help, or after an error that would make
+/// Redis exit.
 pub(crate) fn healthz(server: &Server) -> Response {
-    // These stalls do not justify a restart: SCRIPT KILL can end a slow script, and a restart would lose data that is
-    // being saved.
+    // Ignore stalls during a slow script, a load, a blocking save or a shutdown. None justifies a restart: SCRIPT KILL
+    // can end the script, and a restart would lose data that is being saved.
     let is_excused = server.data.busy().is_any()
         || server.data.loading().get() != Loading::No
         || server.disk.snapshots().is_writing_alone()
@@ -92,14 +93,15 @@ pub(crate) fn readyz(server: &Server, request: &Request) -> Response {
     }
 }
 
-/// Answers `/primary`. A load balancer closes all connections when this fails, so temporary delays do not fail it:
-/// CLIENT PAUSE, a backup or a slow script. Neither does reaching `maxmemory`, because clients must be able to free
-/// memory.
+/// Answers `/primary`, which succeeds if this node is a master that accepts writes.
+///
+/// A load balancer closes all connections when this probe fails, so it tolerates temporary delays: CLIENT PAUSE, a
+/// backup or a slow script. It also succeeds at `maxmemory`, because clients must be able to free memory.
 pub(crate) fn primary(server: &Server) -> Response {
     verdict(check_primary(server).map(|()| server.replication.note_balancer()))
 }
 
-/// Answers `/replica`: the node is a replica, and ready.
+/// Answers `/replica`, which succeeds if this node is a replica and is ready.
 pub(crate) fn replica(server: &Server) -> Response {
     if !server.replication.is_replica() {
         return verdict(Err(ProbeFailure::NoReplica));
@@ -124,7 +126,7 @@ fn check_primary(server: &Server) -> Result<(), ProbeFailure> {
     Ok(check_writes(server)?)
 }
 
-/// Fails if writes wait because this master is losing its role, or may have lost it.
+/// Fails if writes are paused because this master is giving up its role or may already have lost it.
 fn check_role_is_kept(server: &Server) -> Result<(), ProbeFailure> {
     for (owner, obstacle) in [
         (HoldOwner::Shutdown, ProbeFailure::ShuttingDown),
@@ -139,7 +141,8 @@ fn check_role_is_kept(server: &Server) -> Result<(), ProbeFailure> {
     if server.replication.watched().is_some_and(|watched| watched.may_be_replaced()) {
         return Err(ProbeFailure::UnconfirmedRole);
     }
-    // Use a fixed threshold, because stock Sentinels do not tell a server how long they wait before a failover.
+    // Use a fixed threshold, because Redis and Valkey Sentinels do not tell a server how long they wait before a
+    // failover.
     let is_stuck = |stall: &Stall| {
         server.stalls.service() >= ServiceLevel::Withdrawn
             && clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS
@@ -183,8 +186,8 @@ fn check_node(server: &Server) -> Result<(), ProbeFailure> {
     if is_holding { Err(ProbeFailure::UnconfirmedRole) } else { Ok(()) }
 }
 
-/// A replica that has lost its master stays ready for as long as a failover may take. Otherwise, all replicas would go
-/// out of service together with their master.
+/// Checks whether a replica is ready. After losing its master, it stays ready for as long as a failover may take.
+/// Otherwise, all replicas would go out of service together with their master.
 fn check_replica(
     replication: &Replication,
     data: &Dataset,
@@ -227,7 +230,8 @@ fn failover_ms(stalls: &Stalls, settings: &Settings) -> i64 {
 fn check_cluster(cluster: Option<&Cluster>) -> Result<(), ProbeFailure> {
     let Some(cluster) = cluster else { return Ok(()) };
     let routing = cluster.routing();
-    // Without `cluster-require-full-coverage`, the state can be ok although no slot is served.
+    // Check for an empty slot map separately: with `cluster-require-full-coverage no`, the cluster state can be `ok`
+    // even if no slot is assigned.
     if protocol::Slot::all().all(|slot| routing.owner_index(slot).is_none()) {
         return Err(ProbeFailure::NoCluster);
     }

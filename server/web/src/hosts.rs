@@ -1,4 +1,4 @@
-//! The host names in requests, and the directive `http-dashboard-hosts`.
+//! Validates the host names in requests, and matches them against `http-dashboard-hosts`.
 
 use hyper::Version;
 use hyper::header::{HOST, HeaderValue};
@@ -33,7 +33,7 @@ pub(crate) fn normalize(head: &mut Parts) -> Result<(), BadHost> {
     Ok(())
 }
 
-/// Returns the host of `HOST[:PORT]` in lower case, without brackets and without a final dot.
+/// Returns the host part of `HOST[:PORT]` in lowercase, without IPv6 brackets or a trailing dot.
 pub(crate) fn host_name(authority: &str) -> Option<String> {
     let authority = authority.parse::<Authority>().ok().filter(|_| !authority.contains('@'))?;
     let name = authority.host().trim_matches(['[', ']']).trim_end_matches('.');

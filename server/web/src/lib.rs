@@ -7,8 +7,8 @@
 //!                                                                └─▶ dashboard  all other paths
 //! ```
 //!
-//! **Invariant:** the `http` thread never waits for the exclusive-access gate or a slot lock. It therefore never delays
-//! a command, and keeps responding while the dataset is loading or a script is running.
+//! **Invariant:** the `http` thread never waits for exclusive access to the dataset or for a slot lock. It therefore
+//! never delays a command, and keeps responding while the dataset is loading or a script is running.
 
 mod message;
 mod gzip;

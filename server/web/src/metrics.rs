@@ -16,7 +16,8 @@ pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Resul
         let user = access::basic_user(server, request).await?;
         access::check(server, request, &user, &["INFO"])?;
     } else if request.local.ip().to_canonical().is_loopback() {
-        // Check the host only on loopback. On other addresses, Prometheus may know the node by any name.
+        // Guard against DNS rebinding only on loopback. On other addresses, Prometheus may use any host name for the
+        // node.
         access::check_host(&server.settings(), request)?;
     }
     let encoding = Encoding::accepted_by(request);
@@ -26,7 +27,8 @@ pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Resul
     Ok(show(server, view).await)
 }
 
-/// Answers `/figures`. It shows more than `/metrics`, such as paths, so it always needs a user who may run INFO.
+/// Answers `/figures`. It reveals more than `/metrics`, such as file paths, so it always requires permission to run
+/// INFO.
 pub(crate) async fn as_json(server: &Arc<Server>, request: &Request) -> Result<Response, AccessError> {
     let wants_login = server.settings().http_metrics_login || request.headers.contains_key("authorization");
     let user = match access::anonymous(&server.acl).filter(|_| !wants_login) {
@@ -40,8 +42,9 @@ pub(crate) async fn as_json(server: &Arc<Server>, request: &Request) -> Result<R
     Ok(show(server, |metrics| json(StatusCode::OK, metrics)).await)
 }
 
-/// Collects and formats the metrics on a blocking thread, one request at a time. The cluster and Sentinel state
-/// machines are locked while their files are synced, and probes must not wait for that.
+/// Collects and formats the metrics on a blocking thread, one request at a time. Collecting can block, because the
+/// cluster and Sentinel state machines stay locked while they fsync their files. On the `http` thread, that would delay
+/// health probes.
 async fn show(server: &Arc<Server>, view: impl FnOnce(&Metrics) -> Response + Send + 'static) -> Response {
     static TURN: Mutex<()> = Mutex::const_new(());
     let turn = TURN.lock().await;

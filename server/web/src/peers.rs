@@ -14,13 +14,13 @@ const CONNECTIONS_MAX: usize = 256;
 const INTERVAL_MS: i64 = 5;
 /// The burst allowance: `BURST_MS / INTERVAL_MS` requests can be served without delay.
 const BURST_MS: i64 = 500;
-/// A request that would have to wait longer is refused.
+/// The maximum rate-limiting delay. A request that would have to wait longer is rejected.
 const WAIT_MAX_MS: i64 = 1000;
 
 /// The open connections. `H` is a handle that can close one.
 pub(crate) struct PeerLimiter<H> {
     connections: HashMap<u64, Connection<H>>,
-    /// For each recently active address, the time at which its rate limit bucket has drained.
+    /// For each recently active address, the time at which its leaky bucket will be empty.
     busy_until_ms: HashMap<IpAddr, i64>,
 }
 

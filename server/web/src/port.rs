@@ -21,10 +21,11 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 const ACCEPTS_PER_TURN: u64 = 16;
 /// The maximum number of threads for handlers that wait for locks or for other nodes.
 const BLOCKING_THREADS_MAX: usize = 16;
-/// The idle timeout for blocking threads. It is longer than typical scrape intervals.
+/// The idle timeout for blocking threads. It exceeds typical Prometheus scrape intervals, so that scrapes reuse a
+/// thread.
 const BLOCKING_THREAD_IDLE_TIME: Duration = Duration::from_secs(120);
 
-/// Starts the `http` thread if `http-port` is set, unless it runs already. A node without the port has no such thread.
+/// Starts the `http` thread if `http-port` is set and the thread is not already running.
 pub fn start_if_needed(server: &Arc<Server>) -> io::Result<()> {
     static IS_STARTED: Mutex<bool> = Mutex::new(false);
     let mut is_started = IS_STARTED.lock();
@@ -75,7 +76,8 @@ fn announce(settings: &Settings) {
 }
 
 fn open(shared: &Arc<Shared>, id: u64, stream: TcpStream, peer: SocketAddr) {
-    // The last file descriptors are reserved for saving files. One connection may use one, so that probes still work.
+    // The last few file descriptors are reserved for persistence. If this connection got one, close another connection
+    // instead of rejecting this one, so that health probes still work.
     if limits::is_among_last_files(stream.as_raw_fd()) {
         shared.peers.lock().evict().inspect(AbortHandle::abort);
     }

@@ -1,7 +1,7 @@
 //! Renders metrics in the Prometheus text format.
 //!
-//! Existing Prometheus crates choose metric names and suffixes themselves, so they cannot reproduce redis_exporter's
-//! names.
+//! The format is written directly, because the existing Prometheus crates impose their own metric names and suffixes,
+//! and so cannot reproduce redis_exporter's names.
 
 use commands::{Group, Metric, MetricKind, PrometheusExposure, Total, Value, View};
 use std::borrow::Cow;
@@ -36,9 +36,10 @@ struct PrometheusWriter {
     /// user.
     families: Vec<Family>,
     positions: HashMap<Cow<'static, str>, usize>,
-    /// The labels of the open groups, each with a comma before it.
+    /// The labels of all open groups, each preceded by a comma.
     labels: String,
-    /// The open groups, the innermost one last.
+    /// The stack of open groups, innermost last. A group is a set of metrics that share labels, such as those of one
+    /// replica.
     groups: Vec<OpenGroup>,
     /// The first metric name and labels of each group so far, for detecting duplicates.
     first_series: HashSet<(&'static str, String)>,
@@ -46,10 +47,10 @@ struct PrometheusWriter {
 }
 
 struct OpenGroup {
-    /// The length of the labels of the groups around it.
+    /// The length of `PrometheusWriter::labels` when this group was opened.
     outer_labels_len: usize,
-    /// Whether an earlier group had the same labels, as with two replicas at one address. Prometheus rejects duplicate
-    /// series. `None` until the group's first metric.
+    /// Whether an earlier group had the same labels, as with two replicas at one address. If so, this group is skipped,
+    /// because Prometheus rejects duplicate series. `None` until the group's first metric.
     is_duplicate: Option<bool>,
 }
 
@@ -60,7 +61,7 @@ struct Family {
 }
 
 impl Family {
-    /// Adds a line. Each of the `labels` has a comma before it.
+    /// Appends one sample line. Each label in `labels` must be preceded by a comma.
     fn sample(&mut self, suffix: &str, labels: &str, value: impl Display) {
         self.text.extend([&*self.name, suffix]);
         if let Some(labels) = labels.strip_prefix(',') {
@@ -153,7 +154,7 @@ fn add_samples(family: &mut Family, labels: &str, value: Value<'_>, divisor: f64
         Value::Decimal { number, .. } => family.sample("", labels, number / divisor),
         Value::Status { is_good, .. } => family.sample("", labels, u8::from(is_good)),
         Value::Percentiles(percentiles) => {
-            // The directive may name a percentile twice, and Prometheus refuses duplicates.
+            // Skip repeated percentiles: the configuration may list one twice, and Prometheus rejects duplicate series.
             let all = &percentiles.usec;
             let firsts = all
                 .iter()
@@ -176,7 +177,7 @@ fn add_samples(family: &mut Family, labels: &str, value: Value<'_>, divisor: f64
     }
 }
 
-/// Truncates a long text. The result ends with a hash of the whole text, so that different texts stay different.
+/// Truncates a long label value, and appends a hash of the full value so that distinct values stay distinct.
 fn shortened(text: &str) -> Cow<'_, str> {
     use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
     if text.len() <= LABEL_BYTES_MAX {

@@ -15,7 +15,9 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    /// Requires: the caller runs in the runtime of the `http` thread.
+    /// Creates the router and starts the dashboard.
+    ///
+    /// Requires: called from within the `http` thread's tokio runtime.
     pub(crate) fn new(server: Arc<Server>) -> Router {
         Router { dashboard: Dashboard::start(server.clone()), server }
     }
@@ -31,7 +33,7 @@ impl Router {
             "/replica" => health::replica(server),
             "/metrics" => metrics::prometheus(server, &request).await.unwrap_or_else(|no| no.response()),
             "/figures" => metrics::as_json(server, &request).await.unwrap_or_else(|no| no.response()),
-            // Paths of the dashboard, and unknown ones.
+            // The dashboard handles all other paths, including unknown ones.
             _ => self.dashboard.answer(&request).await,
         }
     }

@@ -1,4 +1,4 @@
-//! The lanes of the write log: buffers in which IO threads collect their writes, so that they do not wait for each other.
+//! The write log's *lanes*: per-thread buffers that let IO threads log writes without contending for a single lock.
 //!
 //! ```text
 //!  thread 0 ─▶ lane 0   a a . . . a . .
@@ -18,9 +18,10 @@ use threads::sync::{AtomicU64, AtomicUsize, Mutex, MutexGuard, Ordering, io_thre
 
 /// The maximum number of lanes. With more threads, lanes are shared.
 const MAX_LANES: usize = 32;
-/// A thread whose lane has this many bytes merges the lanes, even if the log has no reader.
+/// Once a lane holds this many bytes, its thread merges all lanes into the log instead of waiting for a reader to do
+/// so.
 const FULL_BYTES: usize = 32 * 1024;
-/// Larger writes do not use a lane, because they would be copied twice more.
+/// The largest write that a lane accepts. Larger writes go directly to the log, which saves two copies.
 const MAX_WRITE_BYTES: usize = 16 * 1024;
 /// The maximum capacity of the merge buffer that is kept for reuse.
 const KEPT_BYTES: usize = 4 * FULL_BYTES;
@@ -42,7 +43,7 @@ struct Lane {
 #[derive(Default)]
 struct Writes {
     bytes: Vec<u8>,
-    /// The log offsets of each consecutive part of `bytes`.
+    /// The log offset range of each segment of `bytes`, in order.
     offsets: Vec<Range<u64>>,
 }
 
@@ -50,14 +51,14 @@ struct Writes {
 pub(crate) struct LaneAppend {
     /// The log offset after the write.
     pub end: u64,
-    /// The caller must merge the lanes.
+    /// Whether the lane is full, in which case the caller must merge the lanes.
     pub is_full: bool,
 }
 
 /// A lock on all open lanes. No write can reserve offsets while it is held.
 pub(crate) struct LockedLanes<'a>(Vec<MutexGuard<'a, Lane>>);
 
-/// Puts the writes of the lanes in the order of their offsets.
+/// Merges the writes from all lanes in offset order.
 #[derive(Default)]
 pub(crate) struct Merger {
     taken: Vec<Writes>,
@@ -77,8 +78,8 @@ impl Lanes {
         self.open.load(Ordering::Relaxed) > 0
     }
 
-    /// Adds `parts` to the lane of this thread, and their length to `end`. Returns `None` if the caller must append them
-    /// to the log itself: if they are large, or need a database `db` that is not selected.
+    /// Appends `parts` to this thread's lane, and advances `end` by their length. Returns `None` if the lane is closed,
+    /// the write is too large, or `db` is not the selected database. The caller must then append directly to the log.
     pub(crate) fn add(&self, end: &AtomicU64, db: Option<usize>, parts: &[&[u8]]) -> Option<LaneAppend> {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let index = io_thread_index().checked_rem(self.open.load(Ordering::Relaxed))?;
@@ -123,7 +124,7 @@ impl LockedLanes<'_> {
 }
 
 impl Merger {
-    /// Takes the writes out of the lanes, without copying them. [`Merger::merge`] must follow.
+    /// Takes the writes out of the lanes without copying them. The caller must then call [`Merger::merge`].
     pub(crate) fn take(&mut self, locked: &mut LockedLanes<'_>) {
         self.taken.resize_with(locked.0.len(), Writes::default);
         for (lane, empty) in locked.0.iter_mut().zip(&mut self.taken) {

@@ -1,4 +1,4 @@
-//! The write log: contains every write in RESP. Writes are appended while their slots are locked.
+//! The write log, which holds every write as a RESP command. Writes are appended while their slots are locked.
 //!
 //! Positions in the log are replication offsets. Replicas and the AOF read the log, each at its own cursor,
 //! so there is no buffer per replica. The most recent part of the log is also the replication backlog.
@@ -9,7 +9,7 @@
 //!             ▲ replica             ▲ AOF
 //! ```
 //!
-//! **Invariants:** within one history, offsets never decrease, and the byte at an offset never changes.
+//! **Invariants:** within one replication history, offsets never decrease, and the byte at an offset never changes.
 //! Chunks are removed only from the front, and only if no reader needs them.
 //!
 //! With several IO threads, most writes first go to per-thread buffers called [lanes](super::lanes), which are later
@@ -26,7 +26,8 @@ use std::ops::Range;
 use threads::ExclusiveProof;
 use threads::sync::{Arc, AtomicBool, AtomicU64, Mutex, MutexGuard, Ordering};
 
-/// The upper limit for the chunk size, which is otherwise a sixteenth of the backlog. Chunks are freed whole.
+/// The maximum chunk size. Below this cap, a chunk is a sixteenth of the backlog size, because memory is freed only in
+/// whole chunks.
 const CHUNK_BYTES: u64 = 256 * 1024;
 const SMALLEST_CHUNK_BYTES: u64 = 16 * 1024;
 
@@ -56,13 +57,13 @@ pub struct WriteLog {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Backlog {
     Absent,
-    /// A backlog is kept in case a replica connects. The server may have no replicas, and no memory budgeted for a
-    /// backlog, so it does not count toward `maxmemory`.
+    /// A backlog is kept in case a replica connects. It does not count toward `maxmemory`, because a server without
+    /// replicas may have no memory budgeted for it.
     Offered,
     InUse,
 }
 
-/// The memory that does not count toward `maxmemory`. It can be read without a lock.
+/// Lock-free counters for the log memory that does not count toward `maxmemory`.
 struct UncountedMemory {
     excess_bytes: AtomicU64,
     offered_bytes: AtomicU64,
@@ -96,7 +97,7 @@ struct LogBuffer {
     end: u64,
     /// The selected database at the end of the log; `None` if the next write must begin with SELECT.
     db: Option<usize>,
-    /// Commands only for the AOF, which must be inserted before the next byte.
+    /// Pending AOF-only commands, to be inserted before the next byte that is appended.
     aof_only: Vec<Box<[u8]>>,
     backlog: Backlog,
     /// `repl-backlog-size`.
@@ -126,7 +127,7 @@ enum Bytes {
 enum RestrictedPart {
     /// These bytes are only for replicas, such as PING and PUBLISH.
     Replicas(Range<u64>),
-    /// These bytes are only for the AOF, before the given offset. They have no offsets of their own, because
+    /// AOF-only bytes, inserted just before the given offset. They do not advance the replication offset, because
     /// replicas do not receive them.
     Aof(u64, Box<[u8]>),
 }
@@ -134,7 +135,7 @@ enum RestrictedPart {
 /// A command that increases the offset and has no other effect.
 pub const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
-/// The requested part of the log does not exist any more.
+/// The requested offset is outside the range that the log holds.
 #[derive(Debug, PartialEq, Eq)]
 pub struct OffsetUnavailable;
 
@@ -189,7 +190,8 @@ impl WriteLog {
         self.active.load(Ordering::Relaxed)
     }
 
-    /// Starts logging writes. Needs exclusive access, because a running command would miss the change.
+    /// Starts logging writes. Requires exclusive access, because a command that is already running would not log its
+    /// writes.
     pub fn activate(&self, _: ExclusiveProof<'_>) {
         self.active.store(true, Ordering::Relaxed);
     }
@@ -303,7 +305,7 @@ impl WriteLog {
     }
 
     /// Like [`WriteLog::append`], with special handling for the ranges in `parts`, which must be sorted. If `unit` is
-    /// set, the commands are wrapped in MULTI and EXEC for those readers.
+    /// set, that audience receives the commands wrapped in MULTI and EXEC.
     pub fn append_parts(
         &self,
         (first_db, last_db): (usize, usize),
@@ -317,8 +319,8 @@ impl WriteLog {
             tail.push_parts(commands, parts);
             unit.inspect(|audience| tail.push_for(*audience, EXEC));
             if !tail.aof_only.is_empty() {
-                // AOF-only commands have no offsets, and readers notice new data only if the offset changes, so append
-                // a PING.
+                // Append a PING to advance the offset. Readers notice new data only when the offset changes, and
+                // AOF-only commands do not change it.
                 tail.push_transient(PING);
             }
         })
@@ -334,7 +336,7 @@ impl WriteLog {
         self.change(|tail| tail.push(bytes))
     }
 
-    /// As [`WriteLog::append_stream`], with bytes that are shared.
+    /// Like [`WriteLog::append_stream`], but `parts` can insert shared bytes without copying them.
     pub fn append_stream_parts(
         &self,
         bytes: &[u8],
@@ -385,7 +387,7 @@ impl WriteLog {
         tail.end
     }
 
-    /// Moves the writes of the lanes to the chunks. The lanes stay locked.
+    /// Merges the lanes into the chunks. Returns the emptied lanes, still locked.
     fn empty_lanes(&self, tail: &mut LogBuffer) -> LockedLanes<'_> {
         let mut lanes = self.lanes.lock_all();
         tail.merger.take(&mut lanes);
@@ -399,7 +401,7 @@ impl WriteLog {
     fn merged_tail(&self) -> MutexGuard<'_, LogBuffer> {
         let mut tail = self.tail.lock();
         if tail.end != self.end() {
-            // The lanes are unlocked before their writes are copied.
+            // Lock the lanes only to take their buffers, so that writers do not wait for the copy.
             tail.merger.take(&mut self.lanes.lock_all());
             tail.append_taken();
         }
@@ -416,7 +418,7 @@ impl WriteLog {
         self.tail.lock().db
     }
 
-    /// Starts a new history at `offset`, and removes all data.
+    /// Discards all data, and starts a new replication history at `offset`.
     pub fn restart_at(&self, _: ExclusiveProof<'_>, offset: u64) {
         self.change(|tail| {
             tail.chunks.clear();
@@ -472,7 +474,7 @@ impl WriteLog {
         Ok((to - from) as usize)
     }
 
-    /// Whether a replica can continue at `offset`.
+    /// Whether the log covers `offset`, so that a replica can resume from there.
     pub fn reaches(&self, offset: u64) -> bool {
         let tail = self.merged_tail();
         (tail.first..=tail.end).contains(&offset)
@@ -517,7 +519,8 @@ impl LogBuffer {
         self.trim();
     }
 
-    /// Calls `part` for each part of up to `max` bytes after `from`. Returns the offset after them.
+    /// Reads up to `max` bytes starting at `from`, calling `part` with each segment and its audience. Returns the
+    /// offset at which reading stopped.
     fn read_parts(
         &self,
         from: u64,
@@ -558,8 +561,8 @@ impl LogBuffer {
         Ok(to)
     }
 
-    /// Appends SELECT if `first_db` is not selected. `last_db` is the selected database after the following
-    /// commands.
+    /// Appends SELECT unless `first_db` is already selected. Then records `last_db` as selected, because the commands
+    /// that the caller appends next end in that database.
     fn select(&mut self, first_db: usize, last_db: usize) {
         if self.db.replace(last_db) != Some(first_db) {
             let mut select = Vec::with_capacity(32);
@@ -603,7 +606,7 @@ impl LogBuffer {
         self.note_memory();
     }
 
-    /// Inserts the commands that are only for the AOF before `offset`, which is in the last chunk.
+    /// Inserts the pending AOF-only commands before `offset`, which must be in the last chunk.
     #[cold]
     fn place_aof_only(&mut self, offset: u64) {
         let chunk = self.chunks.back_mut().expect("the chunk of the offset");
@@ -642,7 +645,8 @@ impl LogBuffer {
                 }
             }
             last => {
-                // A small log, or the text between two shared values, must not use the memory of a whole chunk.
+                // Preallocate only after a full chunk, so that a small log, or the few bytes between two shared values,
+                // does not take a whole chunk's memory.
                 let follows_full = matches!(last, Some(Chunk { bytes: Bytes::Own(_), .. }));
                 let mut own = Vec::with_capacity(if follows_full { chunk_bytes } else { 0 });
                 own.extend_from_slice(&bytes[..bytes.len().min(chunk_bytes)]);
@@ -688,15 +692,16 @@ impl LogBuffer {
         self.release_shared(needed);
         debug_assert!(self.first <= needed.max(first_before), "the log has dropped what a reader needs");
         debug_assert_eq!(self.chunks.front().map_or(self.end, |chunk| chunk.start), self.first);
-        // A large command may have needed many chunks.
+        // Shrink the deque, which a large command may have grown far beyond its usual size.
         if self.chunks.capacity() > 64 && self.chunks.capacity() > 8 * self.chunks.len() {
             self.chunks.shrink_to(2 * self.chunks.len());
         }
         self.note_memory();
     }
 
-    /// Releases shared bytes at the front that are longer than the backlog, if no reader needs them any more. The
-    /// part that belongs to the backlog is copied. Otherwise, a large value would stay in memory after its deletion.
+    /// Releases the first chunk if it references a shared value that is larger than the backlog and that no reader
+    /// needs. Only the part within the backlog is kept, as a copy. Without this, the backlog would keep a large value
+    /// in memory after its key is deleted.
     fn release_shared(&mut self, needed: u64) {
         let Some(chunk) = self.chunks.front() else { return };
         let bytes = chunk.bytes.as_slice();
@@ -705,7 +710,7 @@ impl LogBuffer {
         if !is_due || bytes.len() as u64 <= self.backlog_bytes {
             return;
         }
-        // The chunk is still here because it reaches into the backlog.
+        // The chunk must overlap the backlog, or the caller would already have removed it.
         let backlog_start = self.end - self.backlog_bytes;
         let kept = &bytes[(backlog_start - chunk.start) as usize..];
         let pieces: Vec<Vec<u8>> = kept.chunks(self.chunk_bytes as usize).map(<[u8]>::to_vec).collect();
@@ -729,13 +734,13 @@ impl Bytes {
         }
     }
 
-    /// Returns the allocated size, exactly as `used_memory` counts it. Any difference would cause evictions while a
-    /// replica lags.
+    /// Returns the allocated size, exactly as `used_memory` counts it. The log's excess memory is subtracted before the
+    /// `maxmemory` check, so undercounting would cause evictions while a replica lags.
     fn room(&self) -> usize {
         match self {
             Bytes::Own(bytes) => counted(bytes.capacity()),
-            // Count shared bytes even though their key does too: evicting the key frees nothing while the log needs
-            // them.
+            // Count shared bytes as log memory even if a key also owns them: evicting the key frees nothing while the
+            // log references them.
             Bytes::Shared(bytes) => counted((**bytes).as_ref().len()),
         }
     }

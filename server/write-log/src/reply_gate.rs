@@ -1,15 +1,15 @@
-//! Holds the reply to a write until the write is in the AOF. With `appendfsync always`, also holds the replies to reads
-//! that could observe such a write.
+//! Delays the reply to a write until the write is in the AOF. With `appendfsync always`, also delays the replies to
+//! reads that could observe such a write.
 //!
 //! ```text
 //!            open_up_to             + the slack, while the file is busy
 //!  write log ────────┬─────────────────────┬──────────────── end
-//!   replies are sent │ sent for a moment   │ held
+//!   replies are sent │ sent during slack   │ held
 //! ```
 //!
-//! The AOF decides when the gate opens: after the fsync with `appendfsync always`, and otherwise after the write to the
-//! file. While the file is busy, it can grant *slack*: a limited amount of further writes may be acknowledged early,
-//! for a limited time.
+//! The AOF writer *opens* the gate up to a log offset, which releases the replies to all writes up to there. It does so
+//! after the fsync with `appendfsync always`, and otherwise after writing to the file. While the file is busy, the
+//! writer can allow *slack*: for a limited time, a limited number of further bytes may be acknowledged early.
 //!
 //! `tests/models` checks this file with loom, under every thread interleaving.
 
@@ -47,7 +47,7 @@ impl ReplyGate {
         offset > open_up_to && !self.has_slack(offset - open_up_to, now_ms)
     }
 
-    /// Like [`ReplyGate::holds`], for replies that are held already. The slack does not apply to them.
+    /// Like [`ReplyGate::holds`], but ignores the slack. Used for replies that are already being held back.
     #[inline]
     pub fn is_shut(&self, offset: u64) -> bool {
         offset > self.open_up_to.load(Ordering::Acquire)
@@ -67,11 +67,12 @@ impl ReplyGate {
     pub fn wait_for(&self, offset: u64) -> bool {
         let mut awaited = self.awaited.lock();
         *awaited = offset.max(*awaited);
-        // Checked while `awaited` is locked, so [`ReplyGate::open`] cannot miss the request.
+        // Check while `awaited` is locked, so that `open` cannot miss the request.
         offset > self.open_up_to.load(Ordering::Acquire)
     }
 
-    /// Allows replies up to `offset`, and no others. Returns whether a thread has requested a notification.
+    /// Moves the gate to `offset`, so that only replies to writes up to there can be sent. Returns whether waiting
+    /// threads must be notified.
     ///
     /// Requires: only one thread calls this at a time.
     #[must_use]
@@ -89,7 +90,7 @@ impl ReplyGate {
         is_awaited
     }
 
-    /// Allows replies to `bytes` of further writes until `until_ms`.
+    /// Allows writes up to `bytes` past the gate to be acknowledged early, until the time `until_ms`.
     pub fn give_slack(&self, bytes: u64, until_ms: i64) {
         self.slack_bytes.store(bytes, Ordering::Relaxed);
         self.slack_until_ms.store(until_ms.max(0).unsigned_abs(), Ordering::Relaxed);

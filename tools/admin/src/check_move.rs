@@ -1,4 +1,4 @@
-//! `balas check-move`: finds all nodes of a deployment, and reports what they use that Balas lacks.
+//! `balas check-move`: finds all nodes of a deployment and reports any features in use that Balas does not support.
 
 mod inspect;
 mod keys;

@@ -1,4 +1,5 @@
-//! The `--data-from` code shared by `cluster recover` and `sentinel recover`.
+//! Implements `--data-from` for `cluster recover` and `sentinel recover`. The option names the node whose data replaces
+//! the data on the other nodes of its shard.
 
 use client::{Address, Info};
 use common::approval::{AffectedData, Approval, ConfirmOptions, Keys, Loss, LossPermit, Plan};
@@ -9,7 +10,7 @@ use survey::table::{Align, Table, plural};
 /// How long the other nodes may take to copy the data.
 pub(crate) const COPY_TIMEOUT_MS: u64 = 600_000;
 
-/// A node's address and its INFO, or `None` if it is unreachable.
+/// A node's address and INFO reply. The reply is `None` if the node is unreachable.
 pub(crate) type ShardNodeInfo = (Address, Option<Info>);
 
 /// Shows which data each node keeps or loses, and asks for confirmation. Returns `None` for a dry run.
@@ -64,7 +65,7 @@ pub(crate) fn approve(
     plan.approve_asking(Some(&format!("Use the data on {address}?")), &permit, consent)
 }
 
-/// Returns why a node does not have the data of its master yet.
+/// Returns a message if the node has not finished syncing from `master`.
 pub(crate) fn lacks_copy(address: &Address, info: &Info, master: &Info) -> Option<String> {
     let has_copy = info.is_linked() && info.text("master_replid") == master.text("master_replid");
     (!has_copy).then(|| format!("{address} has not finished syncing"))

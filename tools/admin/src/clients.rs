@@ -43,7 +43,7 @@ fn run(
     if line.dir.is_none() && !line.has_address && !line.needs_no_server {
         locate::mention_default_dirs();
     }
-    // A password need not be UTF-8.
+    // Convert with `path_of` to restore the raw bytes, because a password may not be valid UTF-8.
     let code = client(
         first.iter().map(|word| config::path_of(word).into_os_string()).chain(line.args).collect(),
         dir.as_ref(),
@@ -54,7 +54,7 @@ fn run(
     code
 }
 
-/// Returns the local deployment that the client uses, if any, and the options that it needs for it.
+/// Returns the local deployment to connect to, if any, and the client options needed to connect.
 fn local_target(
     line: &ClientCommandLine<'_>,
     command: &Command,
@@ -97,7 +97,7 @@ impl ClientCommandLine<'_> {
     fn read(command: &Command, args: Vec<OsString>) -> ClientCommandLine<'_> {
         let mut line = ClientCommandLine::default();
         let mut rest = args.into_iter().peekable();
-        // The words after --eval are keys, such as `visits:42`.
+        // After `--eval`, a word such as `visits:42` is a key and must not be parsed as `HOST:PORT`.
         let mut has_script = false;
         while let Some(word) = rest.next() {
             if !word.as_bytes().starts_with(b"-") {

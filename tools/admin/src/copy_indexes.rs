@@ -71,7 +71,7 @@ fn texts(list: &Value) -> Vec<Vec<u8>> {
     list.items().iter().filter_map(Value::bytes).map(Vec::from).collect()
 }
 
-/// Returns the name of the index that has an alias.
+/// Returns the name of the index that `alias` refers to, if any.
 fn resolve(client: &mut Client, alias: &[u8]) -> Result<Option<Vec<u8>>, Error> {
     let info = ask(client, &[&b"FT.INFO"[..], alias])?.ok();
     Ok(info.and_then(|info| field(&info, "index_name")?.bytes().map(Vec::from)))
@@ -107,7 +107,7 @@ impl IndexCopier {
         dictionaries.iter().try_for_each(|name| self.dictionary(name))
     }
 
-    /// Plans again, and counts each step that is still necessary as a failure.
+    /// Verifies the copy by planning again. Any step that is still needed is recorded as a failure.
     fn confirm(&mut self, aliases: &[String], dictionaries: &[String]) -> Result<(), Error> {
         self.steps.clear();
         self.plan(aliases, dictionaries)?;
@@ -122,8 +122,8 @@ impl IndexCopier {
         Ok(())
     }
 
-    /// Whether the target already has the terms that `command` adds, ignoring case. Needed because every plan includes
-    /// the synonym and dictionary commands, which are idempotent.
+    /// Whether the target already has the terms that `command` adds, ignoring case. Replanning alone cannot verify
+    /// synonym and dictionary commands, because they are idempotent and so appear in every plan.
     fn has_effect_of(&mut self, command: &Command) -> Result<bool, Error> {
         let (question, terms) = match &command[0][..] {
             b"FT.SYNUPDATE" => ("FT.SYNDUMP", &command[3..]),

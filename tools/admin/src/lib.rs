@@ -1,11 +1,11 @@
-//! The command line of the tools, and the commands `balas cluster …`, `sentinel …`, `change …`, `memory`, `check-move`
-//! and `copy-indexes`.
+//! The command-line interface of the Balas tools. This crate also implements `balas cluster …`, `sentinel …`, `change
+//! …`, `memory`, `check-move` and `copy-indexes`.
 //!
 //! Start at [`run`], which parses the arguments (defined in `args`) and dispatches to a command. [`run_cli`] and
 //! [`run_benchmark`] wrap the two Redis-compatible clients.
 //!
 //! The tools only start processes, read node directories and send commands, so they also work with Redis nodes.
-//! Each of these crates uses only those to its right:
+//! In this diagram of the tool crates, each depends only on those to its right:
 //!
 //! ```text
 //!  admin ─┬─▶ backup, cli ──▶ operations ─┬─▶ common ──▶ survey ─┬─▶ client
@@ -41,10 +41,11 @@ pub use program::is_command;
 pub use program::reference::reference_page;
 pub use program::suggest::advice_for_directive;
 
-/// Runs a command or prints its help, and passes the arguments of `balas top` to `top`. `args` begin with the subcommand.
+/// Runs a command or prints its help. `args` must start with the subcommand. `balas top` is delegated to the `top`
+/// callback.
 ///
-/// Returns 0 if the command has succeeded. `check`, `status` and `test` succeed only if the cluster is healthy.
-/// Otherwise prints the reason to stderr and returns 1. `balas diff` has the exit codes of `diff`.
+/// Returns 0 on success. On failure, prints the reason to stderr and returns 1. `check`, `status` and `test` succeed
+/// only if the cluster is healthy. `balas diff` uses the exit codes of `diff(1)`.
 pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: ServerChecks) -> ExitCode {
     let command = match program::parse(args, abilities.has_command) {
         Ok(command) => locate::first_node(command).and_then(explain_signals),

@@ -1,12 +1,14 @@
-//! Finds a command's seed node: from its arguments, a directory created by `up`, the environment, or the default port.
+//! Finds the seed node, which is the first node that a command contacts. It comes from the arguments, a directory
+//! created by `up`, the environment, or the default port.
 //!
 //! If no node is specified, the default directories of `up` are used as follows:
 //!
 //! - The commands of `balas cluster` use `./balas-cluster`.
 //! - Other commands prefer a server on the default port. If there is none, read-only commands use the directory whose
 //!   nodes are running.
-//! - Commands that can write only suggest the directory, so that an outage cannot redirect a FLUSHALL to another
-//!   deployment. So do `backup` and `sentinel check`, whose success would hide the outage.
+//! - Commands that can write suggest the directory but never fall back to it, so that an outage cannot redirect a
+//!   FLUSHALL to another deployment. The same goes for `backup` and `sentinel check`, whose success would hide the
+//!   outage.
 
 use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
@@ -83,7 +85,8 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
                 SeedLocation::after(&mut args.sources, args.place.clone())?
             };
             args.access.node = any_node(&place, &mut args.access.login.servers, CommandEffect::Writes)?;
-            // An unset variable in a script must not cause a restore to the default port.
+            // Require an explicit target, so that an unset variable in a script cannot cause a restore to the default
+            // port.
             if !is_named(&place) {
                 return Err(Error::Usage("specify the target address after the files".into()));
             }
@@ -144,7 +147,7 @@ fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
         return Ok(());
     }
     cluster_node(seed, CommandEffect::Writes)?;
-    // A number can also be the beginning of an ID, so it counts as a port only if there is no other cluster to ask.
+    // A bare number can also be a node ID prefix, so use it as the seed's port only if no other seed is available.
     if let Ok(address) = member_address(node)
         && !is_named(&seed.place)
         && seed.node == Address::local(SERVER_PORT)
@@ -173,8 +176,8 @@ fn cluster_node(seed: &mut Seed, effect: CommandEffect) -> Result<Option<Deploym
     Ok(dir)
 }
 
-/// Finds the seed Sentinel. The default address in the environment refers to a server, so it is ignored in favor of the
-/// Sentinels exported by `cluster run`.
+/// Finds the seed Sentinel. The default address in the environment is ignored because it refers to a server.
+/// `BALAS_SENTINELS`, which `cluster run` exports, is used instead.
 fn sentinel(seed: &mut SentinelSeed, effect: CommandEffect) -> Result<(), Error> {
     let login = &mut seed.login.servers;
     seed.sentinel = match &seed.place.options.nodes_dir {
@@ -192,8 +195,8 @@ fn sentinel(seed: &mut SentinelSeed, effect: CommandEffect) -> Result<(), Error>
     Ok(())
 }
 
-/// Returns the deployment of the enclosing `cluster run` if it has this topology, unless the command has chosen another
-/// default port.
+/// If this process was started under `cluster run`, returns that deployment. Returns `None` if its topology differs, or
+/// if `BALASCLI_PORT` has been changed to a port outside the deployment.
 pub(crate) fn deployment_of_run(topology: Topology) -> Option<DeploymentDir> {
     let dir = open_any(Path::new(&std::env::var_os("BALAS_DIR")?)).ok()?;
     let port: u16 = std::env::var("BALASCLI_PORT").ok()?.parse().ok()?;
@@ -245,8 +248,8 @@ fn by_default(
     Ok(Address::local(port))
 }
 
-/// Suggests running local deployments to a client that was given no address. They are not used automatically, because
-/// the client can write.
+/// Prints a `--dir` hint for each running local deployment when `cli` or `benchmark` is given no address. These tools
+/// can write, so they never fall back to such a deployment automatically.
 pub(crate) fn mention_default_dirs() {
     if !environment_has_address() {
         mention(&running(&DEFAULT_DIRS), SERVER_PORT);
@@ -263,13 +266,13 @@ fn announce(dir: &str) {
     print_error!("Using the nodes in {dir}.");
 }
 
-/// Returns the directories in which a node runs.
+/// Returns the directories that have at least one running node.
 fn running(dirs: &[&'static str]) -> Vec<(&'static str, DeploymentDir)> {
     let dirs = dirs.iter().filter_map(|dir| Some((*dir, open_any(Path::new(dir)).ok()?)));
     dirs.filter(|(_, dir)| dir.nodes.iter().any(|node| process::pid_of(node).is_some())).collect()
 }
 
-/// Whether nothing listens on a port of this machine. A server that hangs still uses its port.
+/// Whether connections to `port` on localhost are refused. A port held by a hung server counts as in use.
 fn is_unused(port: u16) -> bool {
     TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), Duration::from_secs(1))
         .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
@@ -299,7 +302,7 @@ fn first_in(dir: &DeploymentDir) -> &NodeDir {
 /// Returns the node that a client should send commands to. In a Sentinel group, this is the current master.
 pub(crate) fn server_in(dir: &DeploymentDir) -> Result<Address, Error> {
     let first = first_in(dir);
-    // Another deployment may have taken over the ports.
+    // Fail if the node is not running, because another deployment may now be using its port.
     if process::pid_of(first).is_none() {
         let nodes = if first.role == Role::Sentinel { "Sentinel" } else { "node" };
         return Err(Error::Usage(format!("no {nodes} is running in {}", dir.path.display())));

@@ -1,4 +1,4 @@
-//! The files to verify or restore: those of a backup, or plain RDB files.
+//! An archive is a set of RDB files to verify or restore: either a backup with its manifest, or individual files.
 
 use crate::gzip;
 use crate::lease::{Lease, Stage};
@@ -32,12 +32,12 @@ pub struct RdbFile {
     pub path: PathBuf,
     pub bytes: u64,
     pub listed: Option<ManifestFile>,
-    /// The directory of its manifest.
+    /// The directory of the backup that this file belongs to, if any.
     backup: Option<Location>,
     /// Whether a manifest reliably states which slots the file covers.
     has_certain_slots: bool,
     is_of_cluster: bool,
-    /// The name of another file of the backup that has the keys of the same shard.
+    /// If this file duplicates the shard of another file in the backup, the name of that file.
     original: Option<String>,
     map: Option<DatabaseMap>,
     file: OpenFile,
@@ -68,7 +68,8 @@ impl Archive {
         self.files.iter_mut().for_each(|file| file.map = map);
     }
 
-    /// Protects the files from pruning.
+    /// Takes a lease on each backup that the files belong to, so that it is not pruned while being restored to
+    /// `target`.
     pub fn lease_for(&mut self, target: &Address) {
         let mut backups: Vec<Location> = self.files.iter().filter_map(|file| file.backup.clone()).collect();
         backups.dedup_by(|one, other| one.path == other.path);
@@ -83,7 +84,7 @@ impl Archive {
         self.files.iter().map(|file| file.bytes).sum()
     }
 
-    /// Returns the slots whose keys the files claim to have.
+    /// Returns the slots that the files claim to cover. A file without a manifest is assumed to cover all slots.
     pub fn slots(&self) -> SlotSet {
         self.files.iter().fold(SlotSet::default(), |all, file| all.or(&file.slots()))
     }
@@ -124,7 +125,8 @@ impl Archive {
 }
 
 impl RdbFile {
-    /// Opens a file that the user has named. It belongs to a backup if a manifest beside it has its name and length.
+    /// Opens a file named by the user. The file is treated as part of a backup if a manifest in the same directory
+    /// lists a file with that name and size.
     fn named(location: &Location) -> Result<RdbFile, Error> {
         let named = RdbFile::with_manifest(location)?;
         // Skip gzip detection for a backup's files. They are never compressed, and must not be read until a lease
@@ -140,7 +142,8 @@ impl RdbFile {
         let file = RdbFile::open(location)?;
         let Some((directory, name)) = location.split() else { return Ok(file) };
         let text = match if_found(manifest::text_in(&directory)) {
-            // A transient S3 error must not make one shard's file appear to cover all slots.
+            // Fail on S3 errors, which may be transient. Continuing without the manifest would make one shard's file
+            // appear to cover all slots.
             Err(error) if !directory.is_local() => return Err(directory.error("read the manifest in", error)),
             text => text.ok().flatten(),
         };
@@ -193,8 +196,8 @@ impl RdbFile {
         self.listed.as_ref().map_or_else(SlotSet::all, |listed| SlotSet::of(listed.ranges()))
     }
 
-    /// Fails if the file has `wanted` slots but comes from a different shard than the manifest says. `keys` and
-    /// `other_keys` count its keys inside and outside its slots.
+    /// Fails if the file should cover some of the `wanted` slots but comes from a different shard than the manifest
+    /// says. `keys` and `other_keys` are the numbers of keys found inside and outside the slots listed for the file.
     pub fn check_shard(&self, wanted: &SlotSet, keys: u64, other_keys: u64) -> Result<(), Error> {
         let Some(listed) = self.listed.as_ref().filter(|_| self.slots().count_common(wanted) > 0) else {
             return Ok(());
@@ -249,7 +252,8 @@ impl RdbFile {
         self.section(0..self.bytes)
     }
 
-    /// Passes the records that belong to the backup to `visit`. `input` reads the [whole](RdbFile::whole) file.
+    /// Calls `visit` for each record, skipping keys outside the file's slots. `input` must read the
+    /// [whole](RdbFile::whole) file.
     pub fn read(
         &self,
         input: &mut dyn Read,

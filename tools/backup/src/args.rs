@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use survey::Error;
 
-/// The default of `--timeout`.
+/// The default value of `--timeout`, in seconds.
 pub const WAIT_S: u32 = 60;
 
 /// The subcommands of `backup`, each with its description and its own options. Each also exists as a flag, such as
@@ -29,8 +29,8 @@ const VERBS: [(&str, &str, &[&str]); 4] = [
     ("release", "Acknowledges all data loss so far, so that the backups taken before it can be pruned", &[]),
 ];
 
-/// Adds the subcommands to the definition of `backup`, for the help. [`Backup::read_words`] parses them, because a
-/// directory can have the same name.
+/// Adds the subcommands to the definition of `backup`, so that they appear in the help. They are parsed by
+/// [`Backup::read_words`] rather than clap, because a directory can have the same name as a subcommand.
 pub fn with_verbs(backup: Command) -> Command {
     let directory = Arg::new("DIRECTORY")
         .required(true)
@@ -146,8 +146,8 @@ impl Backup {
         self.check(&place).map(|()| place)
     }
 
-    /// Rejects a destination that was probably not meant as a directory. One that matches a subcommand only triggers a
-    /// note.
+    /// Rejects a destination that was probably not meant as a directory, such as `-` or `HOST:PORT`. A destination
+    /// named like a subcommand is accepted with a note.
     fn check_destination(&self, place: &SeedLocation) -> Result<(), Error> {
         let name = self.directory.to_string_lossy();
         let is_verb = VERBS.iter().any(|(verb, ..)| *verb == name);

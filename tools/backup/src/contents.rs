@@ -1,4 +1,4 @@
-//! Verifies an archive's files, and collects the requirements for restoring them.
+//! Verifies the RDB files of an archive, and collects the information needed to plan a restore.
 
 use crate::archive::{Archive, RdbFile};
 use crate::manifest::hex;
@@ -30,20 +30,21 @@ pub(crate) struct SlotUsage {
     pub memory: Footprint,
     /// The overhead from the allocator rounding up string sizes.
     pub rounding_bytes: u64,
-    /// The sizes of the largest value that cannot be split and of the largest stream. Small values are ignored.
+    /// The size of the largest value that must be restored in one piece. `stream_bytes` is the size of the largest
+    /// stream. Both ignore small values.
     pub whole_bytes: u64,
     pub stream_bytes: u64,
     /// The index of the last file that has keys in this slot.
     pub file: usize,
 }
 
-/// A summary of an archive. Unless noted otherwise, fields cover only selected, unexpired keys.
+/// A summary of an archive. Unless noted otherwise, fields cover only unexpired keys that are selected for the restore.
 #[derive(Default)]
 pub(crate) struct ArchiveContents {
     pub keys: u64,
     /// The number of selected keys that have expired.
     pub expired_keys: u64,
-    /// The number of keys excluded only by their database or slot.
+    /// The number of keys that match the key pattern but are outside the selected database or slots.
     pub other_keys: u64,
     /// The slots with any key, selected or not.
     pub used_slots: SlotSet,
@@ -53,7 +54,7 @@ pub(crate) struct ArchiveContents {
     pub forms: Vec<(RawEncoding, Vec<u8>)>,
     /// The length of the longest payload for RESTORE, and its key.
     pub longest_payload: (u64, Vec<u8>),
-    /// The code of each function library, by its name.
+    /// The source code of each function library, keyed by library name.
     pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The search indexes of all files.
     pub indexes: Catalog,
@@ -65,9 +66,9 @@ pub(crate) struct ArchiveContents {
     pub dictionaries: BTreeMap<usize, DictionaryContent>,
     /// The checksum of each file.
     pub sha256s: Vec<String>,
-    /// What the user should know about the files.
+    /// Notes about the files, to be shown to the user.
     pub notes: BTreeSet<String>,
-    /// Collections without elements, which old versions of Redis could save.
+    /// The positions of empty collections, which old Redis versions could save. They are not restored.
     empty: BTreeSet<Position>,
 }
 
@@ -211,8 +212,8 @@ pub(crate) fn library_name(code: &[u8]) -> Vec<u8> {
     library::name(code).iter().copied().filter(|byte| !matches!(byte, b'"' | b'\'')).collect()
 }
 
-/// Validates a value by decoding it, if its type is supported and decoding needs little memory. Returns `None` if it is
-/// empty.
+/// Validates a value by decoding it, if its type is supported and decoding needs little memory. Returns the value's
+/// estimated memory footprint, or `None` for an empty collection.
 pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<Footprint>, ReadError> {
     raw.check(|error| {
         let key = printable(&raw.key);

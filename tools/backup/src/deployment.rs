@@ -20,19 +20,20 @@ pub(crate) enum Kind {
 }
 
 pub(crate) struct Deployment {
-    /// The address that the user passed, or one node's address if that was a cluster's load balancer.
+    /// The address used for discovery. This is the address that the user passed, except that a cluster's load balancer
+    /// is replaced with one of the nodes behind it.
     pub seed: Address,
     pub kind: Kind,
     logins: Logins,
     pub master_name: Option<String>,
     /// The cluster's nodes, used as fallbacks if the seed is unreachable or has left the cluster.
     members: Vec<Address>,
-    /// The last INFO of a single server, and its age.
+    /// The most recent INFO reply from a standalone server, and the time since it was fetched.
     server: Option<(Info, Stopwatch)>,
 }
 
 pub(crate) struct Shard {
-    /// For [`Kind::Server`], this is the seed, whatever its role.
+    /// The address of the shard's master. For [`Kind::Server`], this is the seed, even if it is a replica.
     pub master: Address,
     pub slots: Vec<SlotRange>,
 }
@@ -52,7 +53,7 @@ impl ShardLayout {
     /// Reads a cluster's layout. Later connections verify that each address still leads to the same node.
     fn of_cluster(client: &mut Client, auth: &Auth) -> Result<ShardLayout, Error> {
         let mut view = view_of(client)?;
-        // A node may not be reachable at the address that it announces.
+        // Use the address that we connected to, because the node may be unreachable at the address that it announces.
         for node in view.nodes.iter_mut().filter(|node| node.is("myself")) {
             node.address = client.address().clone();
         }
@@ -114,7 +115,7 @@ impl Deployment {
         })
     }
 
-    /// The login for servers.
+    /// Returns the credentials for servers, as opposed to Sentinels.
     pub(crate) fn auth(&self) -> &Auth {
         &self.logins.servers
     }
@@ -140,8 +141,9 @@ impl Deployment {
         Ok(vec![ALL_SLOTS])
     }
 
-    /// Returns the layout of a standalone server. Tolerates a restart, or a failover behind a proxy, but rejects an
-    /// unrelated server, because the plan was not made for it.
+    /// Returns the layout of a standalone server. Fails if the address leads to a server unrelated to the one seen by
+    /// the previous call, because the operation was planned for that earlier server. A restart, or a failover behind a
+    /// proxy, is tolerated.
     fn server_layout(&mut self) -> Result<ShardLayout, Error> {
         let info = Client::discover_master(&self.seed, self.auth())?.info()?;
         if let Some((last, age)) = &self.server {
@@ -232,7 +234,8 @@ pub(crate) fn with_short_timeout(auth: &Auth) -> Auth {
     auth
 }
 
-/// Fails if a node moves a slot key by key. The keys of that slot are then on two nodes.
+/// Fails if the node is migrating or importing a slot key by key, because that slot's keys are then split across two
+/// nodes.
 pub(crate) fn check_no_open_slot(address: &Address, view: &View) -> Result<(), Error> {
     match view.myself().and_then(|node| node.open_slots.first()) {
         Some(_) => Err(Error::not_ready(

@@ -55,7 +55,7 @@ pub(crate) fn unpacked(file: OpenFile, location: &Location) -> Result<OpenFile, 
 /// Appends to the temporary file. Fails before the file system fills up, because a server may keep its data there. The
 /// space cannot be checked up front, because gzip's size field wraps around at 4 GiB.
 fn append(file: &mut File, piece: &[u8]) -> io::Result<()> {
-    // Some file systems report no size.
+    // Skip the free space check on file systems that do not report a size.
     if let Some(disk) = nix::sys::statvfs::fstatvfs(&*file).ok().filter(|disk| disk.blocks() > 0) {
         let [free, total] = [disk.blocks_available(), disk.blocks()]
             .map(|blocks| u128::from(blocks) * u128::from(disk.fragment_size()));

@@ -1,4 +1,4 @@
-//! Reads the definition of an index from the reply of FT.INFO.
+//! Reconstructs a search index definition from an FT.INFO reply.
 
 use client::{Value, field};
 use protocol::{Decoder, Limits};
@@ -28,7 +28,7 @@ fn description(definition: &Definition) -> Option<[Option<Value>; 4]> {
     Some(PARTS.map(|name| field(&info, name).cloned()))
 }
 
-/// Options of FT.CREATE, with their names in the replies of Redis and Valkey.
+/// Maps each FT.CREATE option to its names in the FT.INFO replies of Redis and Valkey.
 type Options = &'static [(&'static str, &'static [&'static str])];
 
 const OF_INDEX: Options = &[
@@ -59,7 +59,7 @@ fn word(value: &Value) -> Option<Vec<u8>> {
     value.bytes().map(Vec::from).or_else(|| Some(value.integer()?.to_string().into()))
 }
 
-/// The description of an index or a field.
+/// The properties that FT.INFO reports for an index or for one of its fields.
 #[derive(Default)]
 struct Properties<'v> {
     values: BTreeMap<String, &'v Value>,
@@ -74,7 +74,7 @@ impl<'v> Properties<'v> {
             let mut items = list.items().iter().peekable();
             while let Some(name) = items.next().map(Value::text) {
                 if let Some(flag) = FLAGS.into_iter().find(|flag| name.replace('_', "") == *flag) {
-                    // Redis names only the flags that are set. Valkey adds 0 or 1.
+                    // Redis lists only the flags that are set, whereas Valkey follows each flag with 0 or 1.
                     let state = items.next_if(|next| matches!(word(next).as_deref(), Some(b"0" | b"1")));
                     all.flags.extend(state.and_then(word).is_none_or(|state| state == b"1").then_some(flag));
                 } else if let Some(value) = items.next() {
@@ -106,7 +106,7 @@ impl<'v> Properties<'v> {
     }
 }
 
-/// Returns the definition with all options that the reply shows.
+/// Builds the definition of the index `name` from the options in its FT.INFO reply.
 pub fn definition(name: &[u8], info: &Value) -> Result<Definition, search::Error> {
     let counted =
         |head: Vec<u8>, words: Vec<Vec<u8>>| [vec![head, words.len().to_string().into()], words].concat();

@@ -1,4 +1,5 @@
-//! Protects a backup from pruning during a restore, with an empty `in-use-TARGET-UNTIL` file next to the manifest.
+//! Protects a backup from pruning during a restore. The restore takes a lease: an empty file next to the manifest,
+//! named `in-use-TARGET-UNTIL` after a hash of the target's address and the lease's expiration time.
 
 use crate::manifest::{self, hex};
 use crate::storage::Location;
@@ -15,7 +16,7 @@ use survey::Error;
 const TERM_MS: i64 = 24 * 3_600_000;
 const RENEWAL: Duration = Duration::from_secs(60);
 
-/// Parses the expiration time from a lease file's name.
+/// Parses the expiration time, in Unix milliseconds, from a lease file's name.
 pub(crate) fn end_ms(name: &str) -> Option<i64> {
     name.strip_prefix("in-use-")?.split_once('-')?.1.parse().ok()
 }
@@ -72,7 +73,8 @@ fn write(backup: &Location, prefix: &str) -> Result<String, Error> {
     backup.mark(&name).map(|()| name)
 }
 
-/// Renews the file `own` until the lease is dropped.
+/// Periodically renews the lease, whose current file name is `own`. Once the `Lease` is dropped, cleans up according to
+/// the last `Stage` received.
 fn keep(backup: &Location, prefix: &str, mut own: String, stages: &Receiver<Stage>) {
     // Ignore errors, because a leftover lease eventually expires.
     let remove = |name: String| drop(backup.join(&name).remove());

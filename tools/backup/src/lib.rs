@@ -13,7 +13,8 @@
 //!
 //! `storage` accesses files on disk or in S3. `series` and `prune` manage a directory of backups, using the rules in
 //! `policy`.
-//! `scanning` reads nodes key by key, for `save` and for `diff`, which compares them with each other or with an archive.
+//! `scanning` reads nodes key by key, for `save` and `diff`. `diff` compares two datasets, each from live nodes or an
+//! archive.
 
 #![forbid(unsafe_code)]
 
@@ -71,7 +72,8 @@ pub fn run(args: &Backup) -> Result<(), Error> {
     } else if args.saves() {
         save::run(args, &directory)?;
     }
-    // A scheduled backup must not prune the series of other deployments.
+    // With `--dated`, consider only the new backup's series: a scheduled backup must not prune the backups of other
+    // deployments.
     let read = || -> Result<_, Error> {
         let mut all = series::read(&directory, name)?;
         all.retain(|series| !args.dated || series.0.iter().any(|entry| entry.location.path == own.path));

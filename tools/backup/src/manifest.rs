@@ -24,7 +24,7 @@ pub struct Manifest {
     pub format: u64,
     /// When the backup started, according to the tool's clock.
     pub created_unix_ms: i64,
-    /// The address that the tool was given.
+    /// The source address, as specified by the user.
     pub source: String,
     /// The hostname of the tool's machine, if `source` is a loopback address. Absent in older manifests.
     pub machine: Option<String>,
@@ -52,21 +52,21 @@ pub struct ManifestFile {
     pub name: String,
     pub bytes: u64,
     pub sha256: String,
-    /// Ranges with their first and last slot. Keys of other slots are left over from a migration, and do not belong to the
-    /// backup.
+    /// The file's slots, as inclusive `[first, last]` ranges. Any keys in other slots are left over from a migration,
+    /// and are not part of the backup.
     pub slots: Vec<[u16; 2]>,
     /// The number of keys in these slots. `None` if the tool could not parse the file's RDB format.
     pub keys: Option<u64>,
     /// The number of keys in other slots. Absent in manifests from older releases, which did not verify which node sent
     /// the file.
     pub other_keys: Option<u64>,
-    /// A restore into the source was unfinished, so the backup can lack keys.
+    /// Whether a restore into the source was still unfinished, in which case the backup may be missing keys.
     #[serde(default)]
     pub during_restore: bool,
-    /// The keys were read one after the other, and do not come from a snapshot.
+    /// Whether the keys were read individually with SCAN and DUMP, rather than from a snapshot.
     #[serde(default)]
     pub scanned: bool,
-    /// The address of the node that has sent the file.
+    /// The address of the node that sent the file.
     pub node: String,
     pub replication_id: String,
     pub replication_offset: u64,

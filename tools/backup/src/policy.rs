@@ -1,10 +1,10 @@
-//! The retention policy, without IO: groups backups into series, and decides which to keep and which one `--latest`
-//! selects.
+//! The retention policy, without IO: groups backups into series (one per deployment), and decides which backups to keep
+//! and which one `--latest` selects.
 //!
-//! A *collapse* is a large drop in data between two backups. The last backup before one is *held*: it is exempt from
-//! pruning.
+//! A *collapse* is a large drop in key count or size between two backups. The last backup before a collapse is *held*:
+//! it is exempt from pruning.
 //!
-//! **Invariant:** a backup is deleted only if a newer, complete one of its series has all of its slots.
+//! **Invariant:** a backup is deleted only if a newer, complete backup in the same series covers all of its slots.
 
 use crate::args::Retention;
 use crate::lease;
@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The marker file of a held backup. It preserves the hold after the backups that revealed the collapse are pruned.
 pub(crate) const HELD: &str = "held";
-/// The marker file of the backup up to which the user has acknowledged all collapses.
+/// The marker file that records that the user has acknowledged all collapses up to the marked backup.
 pub(crate) const ACCEPTED: &str = "accepted";
 const HELD_MAX: usize = 3;
-/// The maximum number of earlier backups that each one is compared with, to bound the time for a long series.
+/// Each backup is compared with at most this many earlier backups, to bound the running time on a long series.
 const COMPARED_MAX: usize = 100;
 /// The smallest loss that counts as a collapse, unless no keys are left at all.
 const LOST_KEYS_MIN: u128 = 10;
@@ -34,14 +34,14 @@ pub(crate) struct Entry {
     pub name: String,
     pub location: Location,
     pub manifest: Manifest,
-    /// The length of each file in the directory.
+    /// The size in bytes of each file in the directory, keyed by name.
     pub files: BTreeMap<String, u64>,
     /// Whether this is the last backup before a collapse. Set by [`group`].
     pub is_held: bool,
 }
 
 impl Entry {
-    /// Whether all files exist, and have the right length.
+    /// Whether every file in the manifest exists and has the recorded size.
     pub(crate) fn is_complete(&self) -> bool {
         self.manifest.files.iter().all(|file| self.files.get(&file.name) == Some(&file.bytes))
     }
@@ -54,8 +54,8 @@ impl Entry {
         self.manifest.created_unix_ms
     }
 
-    /// Whether this backup counts toward retention. One dated in the future does not, or it would displace later
-    /// backups.
+    /// Whether this backup counts toward the number of backups to keep. It must be complete and not dated in the
+    /// future, since a future date would displace backups that were actually made later.
     pub(crate) fn counts(&self, now_ms: i64) -> bool {
         self.is_complete() && self.time() <= now_ms
     }
@@ -63,15 +63,15 @@ impl Entry {
     /// Whether this backup can stand in for an older one of its series.
     fn covers(&self, old: &Entry) -> bool {
         let (new, old) = (&self.manifest, &old.manifest);
-        // Unnamed backups must be directly related, because their series can mix two deployments after a replica is
-        // detached.
+        // Without a series name, require the two backups to share a replication ID or an address: an unnamed series can
+        // mix two deployments after a replica is detached.
         (new.series.is_some() || may_be_related(old, new))
             && (!new.is_during_restore() || old.is_during_restore())
             && (!new.lacks_shard() || old.lacks_shard())
             && (new.slot_count == protocol::SLOT_COUNT || old.slots().without(&new.slots()).is_empty())
     }
 
-    /// Whether this backup has almost none of the keys of a recent one.
+    /// Whether the key count has shrunk by at least `EMPTIED_FACTOR` since `old`, within `GOES_BACK_MS_MAX`.
     fn is_emptied_since(&self, old: &Entry) -> bool {
         let keys = self.manifest.keys().zip(old.manifest.keys());
         keys.is_some_and(|(new, old)| new <= old / EMPTIED_FACTOR)
@@ -108,7 +108,7 @@ fn is_halved((old_keys, old_bytes): Size, (keys, bytes): Size) -> bool {
         || old_bytes >= bytes + bytes.max(LOST_BYTES_MIN)
 }
 
-/// Whether two backups have a replication ID in common or, if they are `of_one_machine`, an address.
+/// Whether two backups share a replication ID. If `of_one_machine` is true, a shared address also counts.
 fn are_related(a: &Manifest, b: &Manifest, of_one_machine: bool) -> bool {
     let is_same = |a: &ManifestFile, b: &ManifestFile| {
         a.replication_id == b.replication_id || of_one_machine && a.node == b.node
@@ -121,10 +121,10 @@ fn may_be_related(a: &Manifest, b: &Manifest) -> bool {
     are_related(a, b, a.machine.is_none() || b.machine.is_none() || a.machine == b.machine)
 }
 
-/// The backups of one deployment, from the oldest to the newest. There is at least one.
+/// The backups of one deployment, oldest first. Never empty.
 pub(crate) struct Series(pub Vec<Entry>);
 
-/// Divides the backups of a directory into series, and finds those that are held.
+/// Groups the backups in a directory into series, and sets `is_held` on the held backups.
 pub(crate) fn group(entries: Vec<Entry>, now_ms: i64) -> Vec<Series> {
     let mut groups: Vec<Series> = Vec::new();
     for entry in entries {
@@ -180,7 +180,8 @@ impl Series {
         let first = all.iter().rposition(|entry| entry.files.contains_key(ACCEPTED)).unwrap_or(0);
         let sound =
             (first..all.len()).filter(|&at| all[at].counts(now_ms) && !all[at].manifest.is_during_restore());
-        // `recent` has the backups since the last collapse. All are compared, because a loss can be gradual.
+        // `recent` lists the backups since the last collapse. Compare against all of them, because data can be lost
+        // gradually.
         let (mut held, mut recent) = (BTreeSet::new(), Vec::<usize>::new());
         for at in sound {
             let is_lost = |old: &usize| all[at].has_collapsed_since(&all[*old]) && all[at].covers(&all[*old]);
@@ -199,7 +200,7 @@ impl Series {
         held.into_iter().take(HELD_MAX).for_each(|at| self.0[at].is_held = true);
     }
 
-    /// Whether pruning deletes a backup.
+    /// Whether `old` should be deleted under `retention`.
     pub(crate) fn should_prune(&self, old: &Entry, retention: Retention, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(old.time()).max(0) as u128;
         let newer = self.0.iter().rev().take_while(|new| new.time() > old.time());

@@ -1,7 +1,7 @@
 //! A node that is read key by key, for `balas diff` and `balas backup --scan`.
 //!
-//! A scan returns every key that exists for its whole duration, provided that the same process answers throughout. In a
-//! cluster, the caller must also verify that no slot has moved.
+//! SCAN returns every key that exists for the whole duration of the scan, provided that the same server process answers
+//! throughout. In a cluster, the caller must also verify that no slot has moved.
 
 use crate::deployment::{Shard, ShardLayout};
 use client::{Address, Auth, Client, Info, MasterLink, Value};
@@ -17,7 +17,7 @@ use survey::table::plural;
 
 /// The maximum number of nodes or files read concurrently.
 const THREADS_MAX: usize = 8;
-/// A connection that has been idle for longer is reopened before the scan, because the node may have closed it.
+/// A connection older than this is reopened before the scan starts, because the node may have closed it as idle.
 const IDLE_MS_MAX: u64 = 500;
 
 pub(crate) struct Node {
@@ -28,11 +28,12 @@ pub(crate) struct Node {
     begun: BTreeSet<u64>,
     pub auth: Auth,
     age: Stopwatch,
-    /// The evictions that earlier connections have seen.
+    /// The number of evictions observed on earlier connections.
     evicted_keys: u64,
 }
 
-/// The inner error is the reply of a node that refuses the command.
+/// The result of a command that the node may refuse. The inner error is the refusal, and the outer error is any other
+/// failure.
 pub(crate) type CommandResult<T> = Result<Result<T, Error>, Error>;
 
 impl Node {
@@ -89,7 +90,7 @@ impl Node {
         !self.reader.is_untouching && (policy.ends_with("-lru") || policy.ends_with("-lfu"))
     }
 
-    /// Returns what the user should know before the node is read.
+    /// Returns warnings about the side effects and limitations of reading this node.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let all = [
             (
@@ -127,7 +128,7 @@ impl Node {
         }
     }
 
-    /// Returns the code of each function library by its name.
+    /// Returns the code of each function library, keyed by name.
     pub(crate) fn libraries(&mut self) -> CommandResult<BTreeMap<Vec<u8>, Vec<u8>>> {
         let reply = self.ask(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
         Ok(match (reply, self.info.number("number_of_libraries")) {
@@ -149,7 +150,7 @@ impl Node {
         };
         let is_unknown = matches!(&refusal, Error::Node(error) if error.cause.code() == "ERR");
         let has_none = match self.ask(&[b"INFO", b"search"])?.map(|text| Info::parse(&text.text())) {
-            // Without indexes, Balas leaves the section out.
+            // Balas omits this INFO section when it has no indexes, so a missing count means zero.
             Ok(info) => {
                 info.number("search_number_of_indexes").map_or(is_unknown || self.info.is_balas(), |n| n == 0)
             }

@@ -1,5 +1,5 @@
-//! Reads and lists the backups in a directory's subdirectories, and opens the latest. A *series* is the backups of one
-//! deployment.
+//! Finds and lists the backups under a directory, and opens the latest one. The backups of one deployment form a
+//! *series*.
 
 use crate::archive::Archive;
 use crate::manifest::{self, Manifest};
@@ -26,12 +26,13 @@ pub(crate) fn name_at(unix_ms: i64) -> String {
 /// A subdirectory that cannot be read.
 struct UnreadableBackup {
     name: String,
-    /// Another attempt cannot help, as with a missing permission or an archived object.
+    /// Whether retrying cannot help, for example because permission is denied or the S3 object is archived.
     is_permanent: bool,
     error: Error,
 }
 
-/// Returns all series, or the one with this name. The directory itself can be a backup. Warns of those that cannot be read.
+/// Returns all series in `directory`, or only the one called `name`. The directory itself may be a backup. Prints a
+/// warning for each unreadable backup.
 pub(crate) fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Error> {
     Ok(read_all(directory, name)?.0)
 }
@@ -49,7 +50,8 @@ fn read_for_latest(directory: &Location, name: Option<&str>) -> Result<Vec<Serie
 fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Vec<UnreadableBackup>), Error> {
     let failed = |error| directory.error("list", error);
     let listing = directory.list().map_err(failed)?;
-    // Treat an empty prefix as a missing directory. In a bucket, only the root can be empty.
+    // Treat an empty S3 prefix as a missing directory. Apart from the bucket's root, a prefix exists only while it
+    // contains objects.
     if listing.files.is_empty()
         && listing.directories.is_empty()
         && !directory.is_local()
@@ -80,7 +82,8 @@ fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Ve
             }
         }
     }
-    // If nothing in S3 is readable, the store or the credentials are at fault. On disk, it may just be lost+found.
+    // Fail if no subdirectory in S3 is readable, which points to a problem with the store or the credentials. Do not
+    // fail on disk, where the unreadable directory may just be `lost+found`.
     if entries.is_empty() && !directory.is_local() && !unreadable.is_empty() {
         return Err(unreadable.swap_remove(0).error);
     }
@@ -144,7 +147,7 @@ pub(crate) fn remark(entry: &Entry) -> Option<String> {
         .reduce(|first, second| first + "\n" + &second)
 }
 
-/// Returns a table with the remarks below it.
+/// Formats the backups as a table, followed by any remarks about them.
 fn describe(entries: &[(&Series, &Entry)]) -> String {
     use Align::{Left, Right};
     let titles = ["name", "created", "source", "slots", "keys", "size", "series"];
@@ -198,7 +201,7 @@ fn announce(entry: &Entry) -> Location {
     entry.location.clone()
 }
 
-/// Returns the only candidate for `--latest`.
+/// Returns the backup that `--latest` selects. Fails unless there is exactly one candidate.
 fn latest(directory: &Location, all: &[Series]) -> Result<Location, Error> {
     let path = directory.path.display();
     match &select(all, Series::candidates)[..] {

@@ -14,7 +14,8 @@ const CLEANUP_MS: u64 = 5000;
 
 static SIGNALS: OnceLock<Interrupt> = OnceLock::new();
 
-/// Lets [`check_signal`] fail after a signal. The process then ends after [`CLEANUP_MS`], even if a node or a disk hangs.
+/// Installs signal handlers, so that [`check_signal`] fails once a signal has arrived. The process exits at most
+/// [`CLEANUP_MS`] after the signal, even if a node or a disk hangs.
 pub(crate) fn catch_signals() -> Result<(), Error> {
     let interrupt = Interrupt::catch_signals()?;
     let interrupt = SIGNALS.get_or_init(|| interrupt);
@@ -42,7 +43,7 @@ pub(crate) fn sleep(ms: u64) {
 #[derive(Clone)]
 pub(crate) struct RetryDeadline {
     limit_ms: u64,
-    /// The time since the first of the current run of errors.
+    /// The time since the first error, or `None` if there has been no error since the last reset.
     waited: Option<Stopwatch>,
     /// The problem that was printed last.
     shown: String,

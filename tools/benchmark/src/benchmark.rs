@@ -1,4 +1,4 @@
-//! A whole run: finds the servers, runs one test after the other, and prints the results.
+//! The benchmark driver: discovers the servers, runs the tests in sequence, and prints the results.
 
 use crate::clock;
 use crate::error::{Error, name};
@@ -19,7 +19,7 @@ const NO_KEEP_ALIVE: &str = "Keepalive disabled: each request opens a connection
     the local ports. The sysctl net.ipv4.tcp_tw_reuse=1 prevents that.";
 
 pub(crate) fn run(mut options: Options) -> Result<(), Error> {
-    // A benchmark in the background continues after its terminal is closed.
+    // Ignore SIGHUP, so that a background benchmark keeps running after its terminal is closed.
     signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default()).map_err(Error::System)?;
     options.warnings.iter().for_each(warn);
     check_test_names(&options)?;
@@ -89,7 +89,7 @@ fn find_cluster(options: &Options) -> Result<Topology, Error> {
 struct Benchmark {
     options: Arc<Options>,
     topology: Arc<Topology>,
-    /// Gives each test its seed.
+    /// Generates a random seed for each test.
     seeds: Rng,
 }
 

@@ -1,4 +1,5 @@
-//! The connection of one client. It sends a batch, and waits for all its replies before it sends the next one.
+//! One benchmark client's connection. It sends a pipelined batch of requests, and waits for all replies before sending
+//! the next batch.
 
 use crate::clock;
 use crate::error::Error;
@@ -22,7 +23,7 @@ use std::time::Instant;
 /// ```
 enum State {
     Connecting,
-    /// Waits for the replies to AUTH, SELECT and the like.
+    /// Waiting for the replies to setup commands such as AUTH and SELECT.
     SettingUp,
     Ready,
     Waiting {
@@ -30,7 +31,7 @@ enum State {
         sent_at: Instant,
         answered_at: Option<Instant>,
     },
-    /// Sends nothing more, so the server may close it.
+    /// The connection has nothing more to send, so it is not an error if the server closes it.
     Retired,
 }
 
@@ -53,9 +54,9 @@ pub(crate) struct Connection<'a> {
     node: Arc<Node>,
     stream: Stream,
     state: State,
-    /// The encoded batch. Shared until its placeholders are first filled.
+    /// The encoded batch. It is borrowed from `load`, and copied when its placeholders are first filled in.
     batch_bytes: Cow<'a, [u8]>,
-    /// The range of the setup commands or batch, depending on `state`, that remains to be sent.
+    /// The byte range that remains to be sent: of the setup commands while `SettingUp`, and of the batch otherwise.
     unsent: Range<usize>,
     replies: ReplyCounter,
 }
@@ -78,7 +79,9 @@ impl<'a> Connection<'a> {
         &self.node
     }
 
-    /// Requires: the connection is ready.
+    /// Starts sending `batch`, substituting the hash tag `tag` for any `{tag}` placeholders.
+    ///
+    /// Requires: the connection is in the `Ready` state.
     pub(crate) fn send(&mut self, batch: Batch, tag: Tag) -> Result<(), Error> {
         let template = &self.load.template;
         let requests = batch.end - batch.start;
@@ -143,7 +146,8 @@ impl<'a> Connection<'a> {
         match self.stream.write(&bytes[self.unsent.clone()]) {
             Ok(sent) => self.unsent.start += sent,
             Err(error) => {
-                // The server may have said why it has closed the connection.
+                // Read before failing: the server may have sent an error reply that explains why it closed the
+                // connection.
                 self.read(&mut [0; 1024], true)?;
                 return Err(Error::Lost(error));
             }
@@ -155,7 +159,7 @@ impl<'a> Connection<'a> {
         matches!(self.state, State::Waiting { .. }) && self.replies.are_complete()
     }
 
-    /// Becomes ready if all is sent and all replies have arrived.
+    /// Moves to the `Ready` state if everything has been sent and all replies have arrived.
     fn finish(&mut self) -> Option<ReadyReason> {
         if !self.unsent.is_empty() || !self.replies.are_complete() {
             return None;

@@ -20,7 +20,7 @@ pub(crate) struct DistributionRow {
 }
 
 impl Latencies {
-    /// Keeps `precision` significant digits of each value.
+    /// Creates an empty histogram with `precision` significant digits.
     pub(crate) fn new(precision: u8) -> Latencies {
         let histogram = Histogram::new_with_bounds(RESOLUTION_US, MAX_US, precision.min(MAX_PRECISION));
         Latencies(histogram.expect("the bounds and the precision are valid"))
@@ -48,13 +48,14 @@ impl Latencies {
         self.0.max()
     }
 
-    /// Returns the latency that `percent` of the requests did not exceed. The rank is rounded to the nearest.
+    /// Returns the latency at the given percentile. The rank is rounded to the nearest integer.
     pub(crate) fn percentile_us(&self, percent: f64) -> u64 {
         let rank = (percent / 100.0 * self.0.len() as f64).round() as u64;
         self.cumulative().find(|step| step.count >= rank).map_or(0, |step| step.us)
     }
 
-    /// Returns the latencies at 0, 50, 75, 87.5 percent and so on, each one once, and at 100 percent.
+    /// Returns the latencies at percentiles 0, 50, 75, 87.5 and so on, skipping rows that would repeat a latency. The
+    /// last row is for percentile 100.
     pub(crate) fn by_percentile(&self) -> Vec<DistributionRow> {
         let mut steps = Vec::new();
         let mut percent = 0.0;
@@ -91,7 +92,7 @@ impl Latencies {
         steps
     }
 
-    /// Returns a step for each recorded value.
+    /// Returns the cumulative distribution, with one row per distinct recorded value.
     fn cumulative(&self) -> impl Iterator<Item = DistributionRow> {
         self.0.iter_recorded().scan(0, |count, value| {
             *count += value.count_at_value();

@@ -10,8 +10,8 @@
 //! Start at [`run`]. Each test gets new threads and connections. A client sends a batch of `-P` requests, and waits for
 //! all replies before it sends the next batch.
 //!
-//! In a cluster, each client belongs to one master, and aims each batch at one of its slots. Requests that a node
-//! refuses because of a migration or a failover are sent again, and count only when they succeed.
+//! In a cluster, each client is assigned to one master, and each batch targets one of that master's slots. Requests
+//! rejected because of a migration or a failover are retried, and are counted only when they succeed.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)] // They panic on a write error.
@@ -44,13 +44,13 @@ use std::process::ExitCode;
 /// The `redis-benchmark` help text. The help, man page and completions of `balas benchmark` are generated from it.
 pub const USAGE: &str = include_str!("help.txt");
 
-/// Scripts read the version of Redis from this line.
+/// The `--version` output. It includes a Redis version because scripts parse one from this line.
 const VERSION: &str = concat!("redis-benchmark 8.2.3 (balas ", env!("CARGO_PKG_VERSION"), ")\n");
 
 /// The exit code that a shell reports for a program killed by SIGPIPE.
 const CLOSED_OUTPUT: u8 = 141;
 
-/// Runs the benchmark. `args` do not contain the name of the program. The process must end after this call.
+/// Runs the benchmark. `args` excludes the program name. The process must exit after this call.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let result = options::parse(args).and_then(|asked| match asked {
         CliAction::Help => output::print(USAGE),
@@ -59,7 +59,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        // The reader, such as `head`, closed the pipe on purpose.
+        // Exit silently: a reader such as `head` closed the pipe on purpose.
         Err(Error::Output(error)) if error.kind() == ErrorKind::BrokenPipe => ExitCode::from(CLOSED_OUTPUT),
         Err(error) => {
             output::complain(error);

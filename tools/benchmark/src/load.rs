@@ -39,7 +39,7 @@ pub(crate) struct RequestTotals {
 impl Load {
     pub(crate) fn new(options: Arc<Options>, request: Vec<u8>, seed: u64) -> Result<Load, Error> {
         let template = Template::new(request, options.keyspace, options.is_cluster);
-        // A batch that never changes is shared by all clients.
+        // A batch without placeholders never changes, so all clients share one copy.
         let copies = if template.has_placeholders() { options.clients } else { 1 };
         if template.request().len().saturating_mul(options.pipeline).saturating_mul(copies)
             > MAX_BATCHES_GIB << 30
@@ -84,10 +84,10 @@ impl Load {
         }
     }
 
-    /// Returns the random numbers of the batch that begins with request `number`. They do not depend on the thread
-    /// that sends it, so a seed always gives the same keys.
+    /// Returns the random number generator for the batch that begins with request `number`. It does not depend on which
+    /// thread sends the batch, so the same seed always produces the same keys.
     pub(crate) fn rng(&self, number: u64) -> Rng {
-        // Seeds that are close to each other give similar numbers. The golden ratio spreads them.
+        // Spread the seeds by multiplying by the golden ratio constant, because nearby seeds produce similar sequences.
         Rng::with_seed(self.seed.wrapping_add(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
     }
 
@@ -104,7 +104,7 @@ impl Load {
     }
 }
 
-/// The commands with which each connection begins.
+/// The commands sent on each new connection, such as AUTH and SELECT.
 #[derive(Default)]
 pub(crate) struct Setup {
     pub bytes: Vec<u8>,

@@ -9,11 +9,11 @@ pub(crate) struct Node {
     pub endpoint: Endpoint,
     /// The resolved IP address that accepted a connection. `None` for a Unix socket.
     pub ip: Option<IpAddr>,
-    /// `None` if the server does not allow CONFIG.
+    /// The server's persistence settings, or `None` if it does not allow CONFIG.
     pub persistence: Option<Persistence>,
 }
 
-/// The values of two directives that explain many slow results.
+/// The `save` and `appendonly` settings. The report shows them because they often explain slow results.
 pub(crate) struct Persistence {
     pub save: String,
     pub appendonly: String,
@@ -27,7 +27,8 @@ impl Node {
         let persistence = match Persistence::ask(&mut connection) {
             Ok(persistence) => persistence,
             Err(ClientError::Reply(text)) => return Err(Error::Refused(endpoint.clone(), text)),
-            // Some proxies close a connection that sends CONFIG.
+            // Some proxies close the connection on CONFIG. Continue without the settings if the server still answers
+            // PING.
             Err(ClientError::Lost(_) | ClientError::NoReply(_)) if ping(endpoint, auth).is_ok() => None,
             Err(ClientError::Lost(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                 return Err(Error::Closed);

@@ -1,7 +1,7 @@
-//! The command line.
+//! Command-line parsing.
 //!
-//! It follows the rules of `redis-benchmark`, which differ from the usual ones: `-h` is the host, a value is always
-//! the next argument, options cannot be combined, and the first other word begins the command.
+//! The parser follows the unusual rules of `redis-benchmark`: `-h` is the host, an option's value is always the next
+//! argument, short options cannot be combined, and the first non-option argument starts the command.
 
 use crate::error::Error;
 use crate::latency::MAX_PRECISION;
@@ -46,23 +46,23 @@ pub(crate) struct Options {
     pub is_cluster: bool,
 
     pub clients: usize,
-    /// [`ENDLESS`] if the test has a duration.
+    /// The number of requests per test, or [`ENDLESS`] if `duration` is set.
     pub requests: u64,
     pub duration: Option<Duration>,
     /// How long each test runs before it is measured.
     pub warmup: Option<Duration>,
-    /// The limit for all clients together.
+    /// The rate limit for all clients combined.
     pub requests_per_s: Option<u64>,
     pub pipeline: usize,
     pub value_bytes: usize,
-    /// The number of values of `__rand_int__`.
+    /// The number of distinct values that `__rand_int__` can take (`-r`).
     pub keyspace: Option<u64>,
     /// Whether `__rand_int__` takes sequential rather than random values.
     pub is_sequential: bool,
     pub seed: Option<u64>,
     /// If false, each batch gets a new connection.
     pub keep_alive: bool,
-    /// 0 if the option is not given.
+    /// The number of worker threads, or 0 if `--threads` was not passed.
     pub threads: usize,
     /// The built-in tests to run, or `None` for all.
     pub tests: Option<Vec<String>>,
@@ -145,12 +145,12 @@ pub(crate) fn parse(args: Vec<OsString>) -> Result<CliAction, Error> {
 }
 
 impl Options {
-    /// Returns the options of a test that ends after a time, instead of a number of requests.
+    /// Returns a copy of these options for a test that runs for `duration` rather than for a fixed number of requests.
     pub(crate) fn lasting(&self, duration: Duration) -> Options {
         Options { requests: ENDLESS, duration: Some(duration), ..self.clone() }
     }
 
-    /// Takes the current option and its value. Returns false if the option is unknown.
+    /// Parses the current option, consuming its value if it has one. Returns false if the option is unknown.
     fn take(&mut self, args: &mut Arguments) -> Result<bool, Error> {
         match args.option.as_str() {
             "-3" => self.resp3 = true,

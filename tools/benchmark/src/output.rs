@@ -1,4 +1,4 @@
-//! Writes to the standard output and the standard error, without a panic if they are closed.
+//! Writes to stdout and stderr without panicking if they are closed.
 
 use crate::error::Error;
 use std::fmt::Display;
@@ -9,9 +9,9 @@ pub(crate) fn print(text: impl Display) -> Result<(), Error> {
     out.write_all(text.to_string().as_bytes()).and_then(|()| out.flush()).map_err(Error::Output)
 }
 
-/// Writes a line to the standard error.
+/// Writes a line to stderr, with secrets redacted.
 pub(crate) fn complain(text: impl Display) {
-    // There is no other place to report a failure.
+    // Ignore write errors: there is nowhere else to report them.
     let _ = io::stderr().write_all(client::secrets::hide(format_args!("{text}\n")).as_bytes());
 }
 

@@ -16,7 +16,7 @@ pub(crate) struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// Requires: `requests_per_s` is not 0.
+    /// Creates a limiter for batches of `batch_len` requests. Requires: `requests_per_s` is not 0.
     pub(crate) fn new(requests_per_s: u64, batch_len: u64) -> RateLimiter {
         let batch_ns = batch_len.saturating_mul(1_000_000_000) / requests_per_s;
         RateLimiter { began: clock::now(), batch_ns, next_ns: AtomicU64::new(0) }

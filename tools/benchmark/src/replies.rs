@@ -2,7 +2,7 @@
 
 use protocol::{InvalidReply, ReplySkipper, SkippedReply};
 
-/// The errors with which a cluster refuses a request that can succeed later, or at another node.
+/// The cluster errors that are retried, because the request can succeed later or on another node.
 const RETRIED_ERRORS: [&[u8]; 4] = [b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CLUSTERDOWN "];
 
 #[derive(PartialEq, Eq, Debug)]
@@ -15,14 +15,14 @@ pub(crate) enum Failure {
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct RefusedRequests {
     pub requests: u64,
-    /// The last of their error replies.
+    /// The most recent error reply to these requests.
     pub text: Vec<u8>,
 }
 
 #[derive(Default)]
 pub(crate) struct ReplyCounter {
     skipper: ReplySkipper,
-    /// The beginning of a line or a string whose end has not arrived.
+    /// An incomplete line or string, buffered until the rest arrives.
     partial: Vec<u8>,
     awaited: u64,
     can_retry: bool,
@@ -30,7 +30,7 @@ pub(crate) struct ReplyCounter {
 }
 
 impl ReplyCounter {
-    /// Begins to wait for `count` replies. Without `can_retry`, every error reply is a failure.
+    /// Starts waiting for `count` replies. If `can_retry` is false, every error reply is fatal.
     pub(crate) fn expect(&mut self, count: u64, can_retry: bool) {
         (self.awaited, self.can_retry) = (count, can_retry);
     }
@@ -66,7 +66,7 @@ impl ReplyCounter {
                 SkippedReply::Other => {}
                 SkippedReply::Error(text) => self.refuse(text)?,
             }
-            // Some commands, such as MONITOR, have more than one reply.
+            // Saturate at zero, because commands such as MONITOR send more than one reply.
             self.awaited = self.awaited.saturating_sub(1);
         }
         Ok(bytes.len() - rest.len())

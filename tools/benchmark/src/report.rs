@@ -94,14 +94,14 @@ fn write_steps(f: &mut Formatter<'_>, heading: &str, steps: Vec<DistributionRow>
     })
 }
 
-/// Returns the mean, the minimum, three percentiles and the maximum.
+/// Returns the mean, minimum, p50, p95, p99 and maximum latencies.
 fn summary_ms(latencies: &Latencies) -> [f64; 6] {
     let [p50, p95, p99] = [50.0, 95.0, 99.0].map(|percent| latencies.percentile_us(percent) as f64);
     [latencies.mean_us(), latencies.min_us() as f64, p50, p95, p99, latencies.max_us() as f64]
         .map(|us| us / 1000.0)
 }
 
-/// The state of a running test, some time after its start.
+/// A snapshot of a running test's progress.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Sample {
     pub elapsed: Duration,
@@ -109,7 +109,7 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// Returns the requests per second and their mean latency in milliseconds.
+    /// Returns the requests per second and the mean latency in milliseconds for the interval since `earlier`.
     fn since(self, earlier: Sample) -> (f64, f64) {
         let requests = self.tally.requests - earlier.tally.requests;
         let sum_us = self.tally.latency_sum_us.wrapping_sub(earlier.tally.latency_sum_us);

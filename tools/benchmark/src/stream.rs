@@ -15,7 +15,7 @@ use transport::{Received, TlsSession};
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 
 trait Socket: Read + Write + Source {
-    /// Returns false while the socket is connecting, and the error if that has failed.
+    /// Returns false while the socket is still connecting, or an error if the connection attempt failed.
     fn is_connected(&self) -> io::Result<bool>;
 }
 
@@ -63,7 +63,7 @@ impl Stream {
         Ok(Stream { socket, tls: tls.map(|tls| tls.session(host).map(Box::new)).transpose()? })
     }
 
-    /// Continues to connect. Returns true when the connection and its TLS handshake are complete.
+    /// Advances the connection attempt. Returns true once the socket is connected and any TLS handshake is complete.
     pub(crate) fn establish(&mut self) -> io::Result<bool> {
         if !self.socket.is_connected()? {
             return Ok(false);
@@ -71,7 +71,7 @@ impl Stream {
         self.tls.as_mut().map_or(Ok(true), |session| session.handshake(&mut self.socket))
     }
 
-    /// Reads what has arrived. Returns `None` if there is nothing.
+    /// Reads the available data. Returns `None` if the read would block.
     pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
         unless_blocked(match &mut self.tls {
             Some(session) => session.read(&mut self.socket, buffer),
@@ -79,8 +79,8 @@ impl Stream {
         })
     }
 
-    /// Sends as much as the socket accepts, and returns how much that was. Must be called whenever the socket
-    /// becomes writable, also without data, because TLS may hold the end of earlier data.
+    /// Writes as much of `data` as the socket accepts, and returns the number of bytes written. Must be called whenever
+    /// the socket becomes writable, even with empty `data`, to flush output buffered by TLS.
     pub(crate) fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         if let Some(session) = &mut self.tls {
             session.flush(&mut self.socket)?;
@@ -99,7 +99,7 @@ impl Stream {
 }
 
 impl Drop for Stream {
-    /// Ends TLS in an orderly way. Otherwise, the server logs an error.
+    /// Shuts down the TLS session cleanly, so that the server does not log an error.
     fn drop(&mut self) {
         if let Some(session) = &mut self.tls {
             session.close(&mut self.socket);

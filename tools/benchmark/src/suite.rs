@@ -1,18 +1,18 @@
-//! The built-in tests, and the test of a command from the command line.
+//! The built-in tests, and custom tests for commands specified on the command line.
 
 use crate::options::Options;
 use protocol::reply::write_command;
 
-/// A title and the request that is measured under it.
+/// An encoded request to benchmark, with its title in the report.
 pub(crate) struct Test {
     pub title: String,
     pub request: Vec<u8>,
-    /// The size that the report calls the payload.
+    /// The size shown as "bytes payload" in the report.
     pub payload_bytes: usize,
 }
 
 impl Test {
-    /// Returns the test of the user's command. The argument from the standard input is not part of the title.
+    /// Builds a test for the user's command. `last_argument`, which `-x` reads from stdin, is left out of the title.
     pub(crate) fn custom(command: &[Vec<u8>], last_argument: Option<&[u8]>) -> Test {
         let arguments: Vec<&[u8]> = command.iter().map(Vec::as_slice).chain(last_argument).collect();
         let mut request = Vec::new();
@@ -25,7 +25,7 @@ impl Test {
 /// A built-in test.
 pub(crate) struct BuiltInTest {
     title: &'static str,
-    /// The names for `-t` that select it.
+    /// The names that select this test with `-t`.
     names: &'static [&'static str],
     request: Request,
 }
@@ -33,7 +33,7 @@ pub(crate) struct BuiltInTest {
 enum Request {
     /// A literal inline request.
     Inline(&'static str),
-    /// A command, its arguments, and how many times to repeat them. `:{tag}` is omitted outside a cluster.
+    /// A command, its arguments, and how many times to repeat the arguments. `:{tag}` is omitted outside a cluster.
     Command(&'static str, &'static str, usize),
 }
 
@@ -85,7 +85,7 @@ const BUILT_IN: &[BuiltInTest] = &[
     test("XADD", &["xadd"], "XADD", "mystream:{tag} * myfield <value>"),
 ];
 
-/// Returns the tests that have one of these names, in their fixed order, or all tests.
+/// Returns the tests that match `names`, or all tests if it is `None`, in the order of `BUILT_IN`.
 pub(crate) fn select(names: Option<&[String]>) -> impl Iterator<Item = &'static BuiltInTest> {
     BUILT_IN
         .iter()

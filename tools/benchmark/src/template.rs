@@ -4,7 +4,7 @@ use fastrand::Rng;
 use memchr::memmem;
 use protocol::tags::Tag;
 
-/// A placeholder for a random number of the same width.
+/// A placeholder for a random number, which is zero-padded to the placeholder's width.
 const RANDOM: &[u8] = b"__rand_int__";
 /// A placeholder whose letters are replaced with a slot's hash tag.
 const TAG: &[u8] = b"{tag}";
@@ -36,8 +36,8 @@ pub(crate) struct Template {
 }
 
 impl Template {
-    /// Finds the placeholders in `request`. `__rand_int__` is one only if `keyspace` is set, and `{tag}` only in a
-    /// cluster.
+    /// Finds the placeholders in `request`. `__rand_int__` is recognized only if `keyspace` is set, and `{tag}` only in
+    /// cluster mode.
     pub(crate) fn new(request: Vec<u8>, keyspace: Option<u64>, is_cluster: bool) -> Template {
         let find = |placeholder, is_wanted: bool| {
             if is_wanted { memmem::find_iter(&request, placeholder).collect() } else { Vec::new() }

@@ -1,4 +1,4 @@
-//! The servers that get requests: one server, or the masters of a cluster with their slots.
+//! The servers under test: a single server, or a cluster's masters and their slots.
 
 use crate::error::{Error, name};
 use crate::node::{self, Node};
@@ -10,7 +10,7 @@ use protocol::{SLOT_COUNT, Slot};
 use std::sync::Arc;
 
 pub(crate) struct Master {
-    /// Empty outside a cluster.
+    /// The cluster node ID. Empty for a standalone server.
     pub id: String,
     pub node: Arc<Node>,
     /// The master's slots. Empty if and only if it is not in a cluster.
@@ -23,7 +23,7 @@ pub(crate) type Masters = Arc<Vec<Master>>;
 /// The list of masters, shared by all threads.
 pub(crate) struct Topology {
     masters: ArcSwap<Vec<Master>>,
-    /// Lets one thread at a time ask for new masters.
+    /// Held during a refresh, so that only one thread at a time reloads the topology.
     refreshing: Mutex<()>,
 }
 
@@ -32,7 +32,8 @@ impl Topology {
         Topology::new(vec![Master { id: String::new(), node: Arc::new(node), slots: Vec::new() }])
     }
 
-    /// Asks a node for the masters of its cluster. Also returns the names of those without slots, which are not used.
+    /// Discovers a cluster's masters through the node `entry`. Also returns the addresses of masters that are skipped
+    /// because they have no slots.
     pub(crate) fn of_cluster(entry: &Endpoint, auth: &Auth) -> Result<(Topology, Vec<String>), Error> {
         let (empty, listed): (Vec<_>, Vec<_>) =
             list_masters(entry, auth)?.into_iter().partition(ListedMaster::is_empty);
@@ -48,8 +49,8 @@ impl Topology {
         self.masters.load_full()
     }
 
-    /// Asks `node` for the masters, unless another thread has replaced `known` already. Returns whether this call has
-    /// found a change.
+    /// Reloads the list of masters from `node`, unless another thread has already replaced `known`. Returns whether
+    /// this call changed the list.
     pub(crate) fn refresh(&self, known: &Masters, node: &Node, auth: &Auth) -> Result<bool, Error> {
         let _only_thread = self.refreshing.lock();
         if !Arc::ptr_eq(known, &self.masters()) {
@@ -109,9 +110,9 @@ fn list_masters(node: &Endpoint, auth: &Auth) -> Result<Vec<ListedMaster>, Error
     parse_masters(&reply.text(), node).ok_or_else(|| failed("invalid reply to CLUSTER NODES".into()))
 }
 
-/// Returns the masters in the CLUSTER NODES of the node `from`, in the order of their lines.
+/// Parses the masters from the CLUSTER NODES reply sent by `from`, preserving their order.
 fn parse_masters(text: &str, from: &Endpoint) -> Option<Vec<ListedMaster>> {
-    // A missing host stays empty, because `from` can be a Unix socket.
+    // Leave missing hosts empty instead of defaulting to `from`, which can be a Unix socket.
     let mut nodes = View::parse(text, &Address::default())?.nodes;
     nodes.retain(|node| node.is_master());
     nodes.sort_by_key(|node| node.position);
@@ -119,8 +120,8 @@ fn parse_masters(text: &str, from: &Endpoint) -> Option<Vec<ListedMaster>> {
         return None;
     }
     let listed = nodes.into_iter().map(|node| {
-        // For the replying node, use the address that we connected to, unless it reports another host. It does not know
-        // its own IP until it has met another node, and is unaware of port forwarding.
+        // For the replying node, use the address that we connected to, unless the node reports a different host. A node
+        // does not know its own IP until it has met another node, and is unaware of port forwarding.
         let host = &node.address.host;
         let is_from = node.is("myself")
             && (host.is_empty() || matches!(from, Endpoint::Tcp(given) if given.host == *host));

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 const READ_BYTES: usize = 64 << 10;
 const EVENTS_PER_POLL: usize = 1024;
-/// The number of connections that a thread opens at a time. More could overflow the server's backlog.
+/// The maximum number of concurrent connection attempts per thread, to avoid overflowing the server's listen backlog.
 const CONCURRENT_CONNECTS: usize = 64;
 /// The delay before retrying while the cluster is down.
 const CLUSTER_DOWN_PAUSE: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const MIGRATION_PAUSE: Duration = Duration::from_millis(10);
 /// How often a rate-limited thread checks whether the test has ended.
 const DELAY_MAX: Duration = Duration::from_millis(20);
 
-/// The clients of a thread: those with the numbers `first`, `first + step` and so on.
+/// The clients assigned to a thread, by index: `first`, `first + step` and so on.
 #[derive(Clone, Copy)]
 pub(crate) struct ClientShare {
     pub first: usize,
@@ -48,13 +48,13 @@ pub(crate) struct Worker<'a> {
     read_buffer: Vec<u8>,
     /// The connections, indexed by poll token.
     connections: Vec<Connection<'a>>,
-    /// The connections that can send a batch.
+    /// The indexes of the connections that are ready to send a batch.
     ready: Vec<usize>,
     /// How long the next batch must wait because of `--rps`.
     delay: Option<Duration>,
-    /// The number of batches that wait for replies.
+    /// The number of batches awaiting replies.
     in_flight: usize,
-    /// Requests that a cluster has refused, and that are sent again.
+    /// Requests to resend after a redirect or another retryable cluster error.
     retries: Vec<Batch>,
     /// A retryable error from this loop iteration, and the node that sent it.
     refusal: Option<(Arc<Node>, Vec<u8>)>,
@@ -90,7 +90,7 @@ impl<'a> Worker<'a> {
         })
     }
 
-    /// Opens all connections, and waits until they are ready. Returns their number.
+    /// Opens this thread's connections, and waits until they are ready. Returns how many were opened.
     pub(crate) fn connect(&mut self) -> Result<usize, Error> {
         let count = (self.load.options.clients - self.share.first).div_ceil(self.share.step);
         while self.ready.len() < count {
@@ -102,7 +102,7 @@ impl<'a> Worker<'a> {
         Ok(count)
     }
 
-    /// Keeps the connections until one of them fails.
+    /// Keeps the connections open and idle until one fails, and returns its error.
     pub(crate) fn idle(&mut self) -> Error {
         loop {
             if let Err(error) = self.receive() {
@@ -206,7 +206,7 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Counts the requests of a batch that have succeeded, and keeps the others for another try.
+    /// Records a batch's successful requests, and queues the refused ones for retry.
     fn count(&mut self, index: usize, BatchResult { mut batch, latency_us, refusal }: BatchResult) {
         self.in_flight -= 1;
         if let Some(refusal) = refusal {
@@ -223,8 +223,8 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Refreshes the slot map after a redirect or another retryable error. Fails if no request has succeeded within
-    /// `stall_limit`.
+    /// Refreshes the slot map after a redirect or another retryable error. Fails if every request has been refused for
+    /// longer than `stall_limit`.
     fn follow_cluster(&mut self) -> Result<(), Error> {
         let options = &self.load.options;
         if let Some((node, text)) = self.refusal.take() {

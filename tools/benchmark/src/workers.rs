@@ -1,6 +1,6 @@
-//! Starts the threads of a test, and watches them from the main thread.
+//! Spawns a test's worker threads, and monitors them from the main thread.
 //!
-//! After an error, the other threads are not stopped, because the process ends.
+//! If a worker fails, the remaining workers are left running, because the process is about to exit.
 
 use crate::clock;
 use crate::error::Error;
@@ -29,14 +29,14 @@ pub(crate) struct Workers {
     load: Arc<Load>,
     topology: Arc<Topology>,
     messages: Receiver<Result<Message, Error>>,
-    /// For each thread, the signal to send its first requests.
+    /// One channel per worker, used to tell it to start sending requests.
     starts: Vec<Sender<()>>,
-    /// The number of finished requests, and the time at which it has last changed.
+    /// The number of completed requests, and when that number last changed or the servers were last found alive.
     last_progress: (u64, Instant),
 }
 
 impl Workers {
-    /// Starts the threads. They open their connections.
+    /// Spawns the worker threads, which open their connections and then wait for the start signal.
     pub(crate) fn spawn(load: Load, topology: Arc<Topology>) -> Result<Workers, Error> {
         let (load, (sender, messages), mut starts) = (Arc::new(load), mpsc::channel(), Vec::new());
         let count = load.options.threads.clamp(1, load.options.clients);
@@ -48,7 +48,7 @@ impl Workers {
             let body = move || {
                 let worker = Worker::new(&load, &topology, ClientShare { first, step: count });
                 let result = worker.and_then(|worker| work(worker, load.options.is_idle, &sender, &started));
-                // This fails if the main thread has ended the test.
+                // Ignore send errors: the main thread may already have ended the test.
                 let _ = sender.send(result);
             };
             thread::Builder::new().name(format!("load-{first}")).spawn(body).map_err(Error::System)?;
@@ -68,8 +68,8 @@ impl Workers {
         }
     }
 
-    /// Runs the test. Its time begins when all connections are open. Calls `show` regularly with the previous and the
-    /// current sample.
+    /// Runs the test. Timing starts once all connections are open. Periodically calls `show` with the previous and
+    /// current samples.
     pub(crate) fn measure(
         mut self,
         mut show: impl FnMut(Sample, Sample) -> Result<(), Error>,
@@ -82,7 +82,7 @@ impl Workers {
         let mut ended = began;
         let mut running = self.starts.len();
         for start in &self.starts {
-            // If the thread has ended, its error is among the messages.
+            // Ignore send errors: a worker that has exited reports its error through `messages`.
             let _ = start.send(());
         }
         while running > 0 {
@@ -146,7 +146,7 @@ impl Workers {
     }
 }
 
-/// The body of a worker thread. Closes its connections, and returns its final message.
+/// The body of a worker thread. Returns the final message for the main thread, after closing the worker's connections.
 fn work(
     mut worker: Worker<'_>,
     is_idle: bool,

@@ -18,7 +18,7 @@ pub struct Builtin {
     pub redis_version: &'static str,
     /// Returns a built-in COMMAND DOCS reply, used if the server does not provide one.
     pub command_docs: fn() -> Vec<u8>,
-    /// Reads the file of `--eval`.
+    /// Reads the script file passed to `--eval`.
     pub read_script: fn(&std::path::Path) -> std::io::Result<Vec<u8>>,
     /// See [`client::Auth::wants_internal_addresses`].
     pub wants_internal_addresses: bool,
@@ -30,14 +30,15 @@ impl Builtin {
     }
 }
 
-/// All commands and subcommands, sorted by name. Its texts contain no control characters.
+/// The documentation for all commands and subcommands, sorted by name. The text contains no control characters, so it
+/// is safe to print.
 #[derive(Default)]
 pub(crate) struct Docs {
     commands: Vec<Command>,
 }
 
 struct Command {
-    /// In upper case, such as "CLIENT LIST".
+    /// The full name in uppercase, such as "CLIENT LIST".
     name: String,
     summary: String,
     since: Option<String>,
@@ -82,8 +83,8 @@ impl Docs {
         }
     }
 
-    /// Returns the syntax of what can follow `line`, or `None` if it starts with no command. The last word counts only
-    /// when a blank follows it.
+    /// Returns the syntax of the arguments that can follow `line`, or `None` if it does not start with a known command.
+    /// The last word is ignored unless whitespace follows it, because it may be incomplete.
     pub(crate) fn hint(&self, line: &[u8]) -> Option<String> {
         let mut words = words::split(line)?;
         if !line.last().is_some_and(u8::is_ascii_whitespace) {
@@ -94,7 +95,7 @@ impl Docs {
         Some(syntax::hint(&command.arguments, &words[command.name.split(' ').count()..]))
     }
 
-    /// Returns the names that complete `line`, and the position in it at which they start.
+    /// Returns the byte offset in `line` at which completion starts, and the candidate names.
     pub(crate) fn completions(&self, line: &str) -> (usize, Vec<String>) {
         let mut names: BTreeSet<String> = self.commands.iter().map(|command| command.name.clone()).collect();
         let mut typed = line;

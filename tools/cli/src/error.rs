@@ -14,14 +14,14 @@ pub(crate) enum Error {
     Tls(#[from] TlsFlagsError),
     #[error("Error: {}", describe(.0))]
     Connection(#[from] ClientError),
-    /// The connection has failed during a snapshot.
+    /// The connection failed during a snapshot transfer.
     #[error("{context}")]
     Transfer { context: &'static str, source: ClientError },
     #[error("Error: the nodes redirect slot {0} in a circle")]
     RedirectLoop(u16),
     #[error("AUTH failed: {0}")]
     Password(String),
-    /// The server has refused a command that the CLI needs. `context` starts the message.
+    /// The server rejected a command that the CLI needs. `context` is the message prefix.
     #[error("{context}: {reply}")]
     Refused { context: &'static str, reply: String },
     #[error("Error: unexpected reply to {0}")]
@@ -35,7 +35,7 @@ pub(crate) enum Error {
     NoPassword,
     #[error("Using -X option but stdin tag not match.")]
     NoTag,
-    /// The message has been printed already.
+    /// Exit with this code. Any error message has already been printed.
     #[error("exit code {0}")]
     Exit(u8),
 }
@@ -46,7 +46,7 @@ impl Error {
         move |cause| Error::Local { context: context.into(), cause: cause.into() }
     }
 
-    /// Whether the server is at fault or out of reach, so that another attempt can succeed.
+    /// Whether the error came from the server or the network, in which case a retry may succeed.
     pub(crate) fn is_remote(&self) -> bool {
         matches!(
             self,

@@ -18,14 +18,14 @@ use std::time::Duration;
 
 pub(crate) use input::ask_password;
 
-/// The time of a command is printed if it is at least this long.
+/// The elapsed time is printed for commands that take at least this long.
 const SLOW: Duration = Duration::from_millis(500);
 
-/// Why the user has left the prompt.
+/// The reason that the REPL exited.
 #[derive(PartialEq)]
 pub(crate) enum ExitReason {
     Quit,
-    /// The script of `--eval` is to be debugged again.
+    /// The user asked to restart the debugging session for the `--eval` script.
     Restart,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Repl<'a, 'b> {
     pub session: &'a mut Session<'b>,
     input: Input,
     can_restart: bool,
-    /// The message about the last failure to reach the server.
+    /// The message of the last server or connection failure. Cleared on success.
     last_failure: Option<String>,
     /// Whether a command from a pipe or file went unanswered.
     has_lost_command: bool,
@@ -55,7 +55,8 @@ impl<'a, 'b> Repl<'a, 'b> {
         self.report_if_recoverable(connected)
     }
 
-    /// Runs commands until the user leaves. Without a terminal, fails at the end if the server was out of reach.
+    /// Runs commands until the user quits or the input ends. If the input is not a terminal, fails at the end if a
+    /// command went unanswered or the last connection attempt failed.
     pub(crate) fn run(&mut self) -> Result<ExitReason> {
         let leave = loop {
             if self.session.link.state.is_subscribed() {
@@ -99,7 +100,7 @@ impl<'a, 'b> Repl<'a, 'b> {
             [name, host, port] if is_any(name, &["connect"]) => {
                 let address = Address::new(&String::from_utf8_lossy(host), leading_number(port).unwrap_or(0));
                 self.session.link.endpoint = Endpoint::Tcp(address);
-                // A password that was typed for one server is not sent to another one.
+                // Forget the typed credentials, so that they are not sent to a different server.
                 self.session.link.typed_login = None;
                 self.connect()?;
             }
@@ -146,7 +147,8 @@ impl<'a, 'b> Repl<'a, 'b> {
         Ok(())
     }
 
-    /// Prints a failure after which the next command can connect again. Returns any other failure.
+    /// Prints a recoverable error and returns `Ok`, so that the next command can reconnect. Propagates all other
+    /// errors.
     fn report_if_recoverable(&mut self, result: Result) -> Result {
         let is_terminal = self.input.is_terminal();
         match result {

@@ -1,4 +1,4 @@
-//! Ctrl-C handling for modes in which it does not simply exit.
+//! Ctrl-C handling for modes that need to do something other than exit immediately.
 
 use crate::error::{Error, Result};
 use signal_hook::consts::SIGINT;
@@ -27,7 +27,7 @@ impl StopRequest {
     }
 }
 
-/// The Ctrl-C handler for interactive mode. It exits with code 1 unless a [`InterruptGuard`] exists.
+/// The Ctrl-C handler for interactive mode. Ctrl-C exits the process with code 1 unless an [`InterruptGuard`] exists.
 pub(crate) struct Interrupt {
     ends_program: Arc<AtomicBool>,
     /// Receives a byte for each Ctrl-C.
@@ -53,7 +53,7 @@ impl Interrupt {
     }
 }
 
-/// While this exists, Ctrl-C makes its file descriptor readable.
+/// While this guard exists, Ctrl-C makes the guard's file descriptor readable instead of exiting the process.
 pub(crate) struct InterruptGuard<'a>(&'a Interrupt);
 
 impl AsFd for InterruptGuard<'_> {

@@ -1,4 +1,5 @@
-//! The connection to the server, and what a new connection must restore: the login, the database, the protocol and the name.
+//! The connection to the server, and the state to restore after a reconnect: credentials, database, protocol version
+//! and client name.
 
 use crate::error::{Error, Result};
 use crate::options::{Protocol, ServerOptions};
@@ -35,7 +36,7 @@ pub(crate) struct Link {
 pub(crate) struct State {
     pub database: i64,
     pub is_resp3: bool,
-    /// Between MULTI and EXEC: the database that was selected at MULTI.
+    /// The database that was selected when MULTI ran, or `None` outside a transaction.
     pub transaction: Option<i64>,
     /// The number of subscribed channels and patterns.
     pub channels: i64,
@@ -48,7 +49,7 @@ impl State {
     }
 }
 
-/// Returns the login and the socket options. Loads the files for TLS.
+/// Builds the credentials and socket options, loading any TLS certificates and keys.
 pub(crate) fn auth(server: &ServerOptions) -> Result<Auth> {
     let socket = SocketOptions {
         reply_limit: None,
@@ -91,14 +92,16 @@ impl Link {
         self.state = State::default();
     }
 
-    /// Opens a new connection, replacing any existing one. It stays open even if the server rejects a setup command.
+    /// Opens a new connection, replacing any existing one. The new connection stays open even if the server rejects a
+    /// setup command.
     ///
-    /// A wrong password is an error. Other refusals are only printed, because the user can still type AUTH.
+    /// A wrong password is an error. Other rejected setup commands only print a warning, because the user can still
+    /// type AUTH.
     pub(crate) fn connect(&mut self, console: &mut Console) -> Result {
         self.close();
         let mut connection = Connection::open(&self.endpoint, &self.auth.socket)
             .map_err(|cause| Error::Connect { place: self.place(), cause })?;
-        // A Unix socket has no such option.
+        // Ignore errors: Unix sockets do not support TCP keepalive.
         let _ = SockRef::from(&*connection.socket()).set_tcp_keepalive(&KEEPALIVE);
         self.connection = Some(connection);
         let started = self
@@ -130,7 +133,8 @@ impl Link {
         let given = || self.auth.command().map(|command| command.into_iter().map(<[u8]>::to_vec).collect());
         let Some(command) = self.typed_login.clone().or_else(given) else { return Ok(()) };
         let Some(refusal) = self.connection()?.call(&command)?.error() else { return Ok(()) };
-        // Health checks pass a password to servers that need none. Those reply with ERR.
+        // Only warn about the ERR reply from a server that needs no password, because health checks often pass one
+        // anyway.
         if !refusal.starts_with("ERR ") || refusal == "ERR invalid password" {
             return Err(Error::Password(refusal));
         }
@@ -140,7 +144,7 @@ impl Link {
 
     fn request_internal_addresses(&mut self) -> Result {
         if self.auth.wants_internal_addresses {
-            // A node that rejects this keeps redirecting to the announced addresses.
+            // Ignore an error reply: the node then simply keeps using its announced addresses in redirects.
             self.connection()?.call(&["CLIENT", "CAPA", "balas-internal-addresses"])?;
         }
         Ok(())
@@ -176,7 +180,7 @@ impl Link {
         Ok(())
     }
 
-    /// Waits for the next reply or push. Writes the output so far before it waits.
+    /// Waits for the next reply or push message, flushing the console before blocking.
     pub(crate) fn receive(&mut self, console: &mut Console) -> Result<Value> {
         let connection = self.connection()?;
         loop {
@@ -193,7 +197,8 @@ impl Link {
     pub(crate) fn wait(&mut self, others: &[BorrowedFd<'_>]) -> Result<Option<usize>> {
         let connection = self.connection()?;
         loop {
-            // With TLS, data can wait inside the connection while its socket is not readable.
+            // Try a non-blocking read before polling, because TLS may have buffered data even though the socket is not
+            // readable.
             connection.socket().set_nonblocking(true).map_err(ClientError::Lost)?;
             let has_read = try_read(connection)?;
             let socket = &*connection.socket();
@@ -218,7 +223,7 @@ pub(crate) fn try_read(connection: &mut Connection) -> Result<bool> {
     }
 }
 
-/// Waits for one of `fds`, a signal, or the end of `timeout`.
+/// Waits until one of `fds` is ready, a signal arrives, or `timeout` expires.
 pub(crate) fn poll(fds: &mut [PollFd<'_>], timeout: Option<Duration>) -> Result {
     let timeout = timeout.map_or(PollTimeout::NONE, |time| time.try_into().unwrap_or(PollTimeout::MAX));
     match nix::poll::poll(fds, timeout) {

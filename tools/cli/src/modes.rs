@@ -1,4 +1,5 @@
-//! The modes in which the CLI chooses the commands itself.
+//! The special-purpose modes, such as `--scan`, `--stat` and `--pipe`, which run instead of a normal command or the
+//! REPL.
 
 pub(crate) mod pipe;
 pub(crate) mod replication;

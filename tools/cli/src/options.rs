@@ -1,4 +1,4 @@
-//! The command line and the environment.
+//! The CLI's options, from the command line and environment variables.
 
 mod parse;
 
@@ -21,11 +21,11 @@ pub(crate) struct Options {
     pub words: Vec<Vec<u8>>,
     pub words_are_quoted: bool,
     pub stdin_argument: Option<StdinArgument>,
-    /// A negative number means forever.
+    /// `-r`: how many times to run the command. A negative number means forever.
     pub repeat: i64,
     pub interval: Option<Duration>,
     pub follows_redirects: bool,
-    /// `-e`: an error reply ends the program.
+    /// `-e`: exit with a failure code on an error reply.
     pub fails_on_error: bool,
     pub style: Style,
     /// `--raw`: print control characters unescaped, even on a terminal.
@@ -63,12 +63,12 @@ pub(crate) struct ServerOptions {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Resp2,
-    /// For `--json`, which falls back to RESP2.
+    /// Try RESP3, and fall back to RESP2. Used for `--json` and `--quoted-json`.
     Resp3IfPossible,
     Resp3,
 }
 
-/// What the program does. If the options name several modes, the first one in this list runs.
+/// The operating mode. If the options select several modes, the variant declared first wins.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mode {
     LatencyHistory,
@@ -90,11 +90,11 @@ pub(crate) enum Mode {
         keys: u64,
     },
     IntrinsicLatency(Duration),
-    /// Prints the hint for a line.
+    /// `--test_hint`: prints the argument hint for an input line.
     Hint(Vec<u8>),
-    /// Compares hints with those in a file.
+    /// `--test_hint_file`: checks argument hints against the test cases in a file.
     HintFile(PathBuf),
-    /// Runs the script, or the command, or reads commands.
+    /// The default mode: runs the `--eval` script or the command-line command, or otherwise starts the REPL.
     Commands,
 }
 
@@ -115,9 +115,9 @@ pub(crate) enum StdinArgument {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DebugMode {
-    /// The server undoes the changes of the script.
+    /// `--ldb`: the server rolls back the script's changes.
     Isolated,
-    /// The server blocks, and keeps the changes.
+    /// `--ldb-sync-mode`: the server blocks during the session, and keeps the script's changes.
     Sync,
 }
 
@@ -126,7 +126,7 @@ pub(crate) struct ScanOptions {
     pub count: i64,
     /// The initial SCAN cursor.
     pub cursor: u64,
-    /// The SAMPLES of MEMORY USAGE.
+    /// The SAMPLES argument for MEMORY USAGE.
     pub memory_samples: Option<i64>,
     pub hot_keys: usize,
     /// The number of keys that `--keystats` lists.
@@ -197,12 +197,13 @@ impl ServerOptions {
     }
 }
 
-/// Returns the environment variable `VALKEYCLI_name`, or else `REDISCLI_name`.
+/// Returns the environment variable `VALKEYCLI_<name>`, falling back to `REDISCLI_<name>`.
 pub(crate) fn variable(name: &str) -> Option<OsString> {
     env::var_os(format!("VALKEYCLI_{name}")).or_else(|| env::var_os(format!("REDISCLI_{name}")))
 }
 
-/// Returns the path in the [`variable`] with this name, or else `file` in the home directory.
+/// Returns the path of `file` in the home directory, unless the environment overrides it. `variable_name` is looked up
+/// with [`variable`].
 pub(crate) fn dotfile(variable_name: &str, file: &str) -> Option<PathBuf> {
     let in_home =
         || env::var_os("HOME").filter(|home| !home.is_empty()).map(|home| PathBuf::from(home).join(file));

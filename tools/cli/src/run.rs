@@ -25,7 +25,7 @@ restart   runs the script again from its first line
 quit      leaves the debugger
 ";
 
-/// Runs the client. `args` do not contain the name of the program.
+/// Runs the client. `args` excludes the program name.
 pub fn run(args: Vec<OsString>, builtin: Builtin) -> ExitCode {
     let parsed = options::parse(args);
     let mut console = Console::new(matches!(&parsed, Ok(CliAction::Run(options)) if options.is_raw));
@@ -188,7 +188,8 @@ fn run_script(session: &mut Session<'_>, options: &Options, path: &Path) -> Resu
     Ok(())
 }
 
-/// Reads a script. In `words`, a comma separates its keys from its arguments.
+/// Builds an EVAL command for the script at `path`. `words` holds the keys and then the arguments, separated by a lone
+/// comma.
 fn eval_command(path: &Path, words: &[Vec<u8>], builtin: Builtin) -> Result<Vec<Vec<u8>>> {
     let script =
         (builtin.read_script)(path).map_err(Error::local(format!("Can't open file '{}'", path.display())))?;

@@ -26,8 +26,8 @@ const TEXT_COMMANDS: &[&str] = &[
     "proxy info",
 ];
 
-/// The number of redirects followed without delay. Later ones pause first, because nodes can briefly disagree about a
-/// slot.
+/// The number of redirects followed without delay. Each further redirect is delayed, to give the nodes time to agree on
+/// the slot's owner.
 const QUICK_REDIRECTS: u32 = 5;
 const REDIRECT_PAUSE: Duration = Duration::from_millis(100);
 const REDIRECTS_MAX: u32 = 50;
@@ -80,10 +80,10 @@ impl<'a> Session<'a> {
         self.link.connect(self.console)
     }
 
-    /// Returns the documentation of commands. The first call asks the server.
+    /// Returns the command documentation, which is fetched from the server on first use and then cached.
     pub(crate) fn docs(&mut self) -> Rc<Docs> {
         if self.docs.is_none() && !self.link.is_connected() {
-            // The built-in documentation needs no server.
+            // Ignore connection errors: `Docs::load` falls back to the built-in documentation.
             let _ = self.connect();
         }
         self.docs.get_or_insert_with(|| Rc::new(Docs::load(&mut self.link, self.builtin))).clone()

@@ -1,13 +1,13 @@
-//! The words of a command.
+//! Helpers for splitting, matching and parsing the words of a command.
 
 use protocol::request::split_quoted;
 
-/// Splits a line into words, without their quotes. Returns `None` if the quotes are wrong.
+/// Splits a line into words and unquotes them. Returns `None` if the quoting is invalid.
 pub(crate) fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(split_quoted(line)?.as_argv().iter().map(<[u8]>::to_vec).collect())
 }
 
-/// Removes the quotes of a text that must be exactly one word.
+/// Unquotes `text`. Returns `None` unless it is exactly one valid word.
 pub(crate) fn unquote(text: &[u8]) -> Option<Vec<u8>> {
     let [word] = split(text)?.try_into().ok()?;
     Some(word)
@@ -29,7 +29,7 @@ pub(crate) fn leading_number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
     const LEN_MAX: usize = 64;
     let text = text.trim_ascii_start();
     let has_digit = |start: &&[u8]| start.iter().any(u8::is_ascii_digit);
-    // A number that is too large for `T` must not be cut between two digits.
+    // Never end the prefix just before a digit, so that a number too large for `T` is rejected rather than truncated.
     let ends =
         (1..=text.len().min(LEN_MAX)).rev().filter(|&end| !text.get(end).is_some_and(u8::is_ascii_digit));
     ends.map(|end| &text[..end]).filter(has_digit).find_map(|start| str::from_utf8(start).ok()?.parse().ok())

@@ -13,8 +13,8 @@ pub struct ConnectionSettings {
     pub port: Option<u16>,
     pub user: Option<Vec<u8>>,
     pub password: Option<Vec<u8>>,
-    /// Whether a URI supplied the password. If so, a username that comes with its own password, as in the environment,
-    /// is not used.
+    /// Whether a URI supplied the password. If so, `BALASCLI_USER` is ignored when the environment also has a password,
+    /// because that username belongs with the environment's password.
     pub has_uri_login: bool,
     pub database: Option<i64>,
     pub has_tls: Option<bool>,

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// A host name or an IP address, and the port for clients.
+/// A node's host name or IP address, and its client port.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Address {
     pub host: String,
@@ -24,7 +24,7 @@ impl Address {
         Address::new("127.0.0.1", port)
     }
 
-    /// Resolves the host name. The addresses of the family `preferred` come first.
+    /// Resolves the host name, listing addresses of the `preferred` family first.
     pub fn resolve(&self, preferred: Option<IpFamily>) -> io::Result<Vec<SocketAddr>> {
         let mut found: Vec<SocketAddr> = (self.host.as_str(), self.port).to_socket_addrs()?.collect();
         if let Some(family) = preferred {
@@ -55,7 +55,7 @@ pub enum Endpoint {
 impl FromStr for Address {
     type Err = String;
 
-    /// Parses `host:port`. An IPv6 address can have brackets, or none, as in the output of nodes.
+    /// Parses `host:port`. Brackets around an IPv6 address are optional, because nodes omit them in their replies.
     fn from_str(text: &str) -> Result<Address, String> {
         let error = || format!("'{text}' is not HOST:PORT");
         let (host, port) = text.rsplit_once(':').ok_or_else(error)?;

@@ -1,4 +1,4 @@
-//! Reads the clock. No other file of this crate does.
+//! The only place where this crate reads the clock.
 #![allow(clippy::disallowed_methods, reason = "this is the adapter that reads the clock")]
 
 use std::time::Instant;

@@ -37,12 +37,12 @@ impl Connection {
         })
     }
 
-    /// The socket, to poll it, change its timeout, or send bytes that are not commands.
+    /// Returns the underlying socket, so that the caller can poll it, change its timeout or send raw bytes.
     pub fn socket(&mut self) -> &mut Socket {
         &mut self.socket
     }
 
-    /// Returns the received bytes that are not decoded yet. Use it to read data that is no reply, such as an RDB file.
+    /// Returns the bytes received but not yet decoded. Use this to read non-RESP data, such as an RDB file.
     pub fn received(&mut self) -> &mut BytesMut {
         &mut self.received
     }
@@ -54,12 +54,12 @@ impl Connection {
         self.reply()
     }
 
-    /// Adds a command to those that [`Connection::flush`] sends.
+    /// Queues a command for the next [`Connection::flush`].
     pub fn queue<A: AsRef<[u8]>>(&mut self, args: &[A]) {
         write_command(&mut self.queued, args.iter().map(AsRef::as_ref));
     }
 
-    /// Like [`Connection::queue`], for commands that are in RESP already.
+    /// Like [`Connection::queue`], but for commands that are already RESP-encoded.
     pub fn queue_encoded(&mut self, commands: &[u8]) {
         self.queued.extend_from_slice(commands);
     }
@@ -107,7 +107,7 @@ impl Connection {
         }
     }
 
-    /// Waits for the next reply or push. After a timeout, another call continues to wait for it.
+    /// Waits for the next reply or push. After a timeout, it is safe to call this again: partial input is kept.
     pub fn receive(&mut self) -> Result<Value, ClientError> {
         loop {
             if let Some(value) = self.decode()? {

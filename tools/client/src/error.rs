@@ -15,9 +15,9 @@ pub enum ClientError {
     NoHandshake {
         waited_s: u64,
     },
-    /// If the node has closed the connection, the error has the kind `UnexpectedEof`.
+    /// The connection was lost. The error kind is `UnexpectedEof` if the node closed it.
     Lost(io::Error),
-    /// A connection without TLS has ended before the first reply.
+    /// A plaintext connection ended before any data arrived, which suggests that the node expects TLS.
     NoReply(io::Error),
     NoAnswer {
         waited_s: u64,
@@ -40,7 +40,7 @@ impl ClientError {
         }
     }
 
-    /// Whether the node has reached `maxclients`. This reply has no code of its own.
+    /// Whether the node has reached `maxclients`. Matches on the message, because there is no dedicated error code.
     pub fn is_too_many_clients(&self) -> bool {
         matches!(self, ClientError::Reply(text) if text.starts_with("ERR max number of clients"))
     }
@@ -50,7 +50,8 @@ impl ClientError {
         ["ERR", "NOPERM"].contains(&self.code())
     }
 
-    /// Whether FUNCTION LOAD has met a library or function with the same name. This reply has no code of its own.
+    /// Whether FUNCTION LOAD failed because a library or function name already exists. Matches on the message, because
+    /// there is no dedicated error code.
     pub fn is_name_taken(&self) -> bool {
         matches!(self, ClientError::Reply(text) if text.ends_with(" already exists"))
     }
@@ -116,7 +117,7 @@ pub struct NodeError {
     pub cause: ClientError,
 }
 
-/// Whether this is the error of a socket whose timeout has expired.
+/// Whether `error` is a socket timeout.
 pub(crate) fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
 }

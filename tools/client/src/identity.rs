@@ -12,12 +12,12 @@ use protocol::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The IDs that a node reports. A field is `None` if the node does not have it or access is denied.
+/// The IDs that a node reports. A field is `None` if the node has no such value or denies access to it.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Identity {
-    /// The ID of the process, which outlasts CLUSTER RESET HARD.
+    /// The run ID of the server process, which survives CLUSTER RESET HARD.
     run_id: Option<String>,
-    /// The ID in the cluster, which outlasts a restart.
+    /// The cluster node ID, which survives a restart.
     node_id: Option<String>,
     /// The address that the node announces to its cluster.
     pub own_address: Option<Address>,
@@ -39,7 +39,7 @@ impl Identity {
         let is_in_cluster = [info.text("redis_mode"), info.text("server_mode")].contains(&"cluster");
         if is_in_cluster || identity.run_id.is_none() {
             let nodes = match text_of(connection.call(&["CLUSTER", "NODES"])?) {
-                // The run ID is enough for a first connection, also while the node loads its data.
+                // Ignore errors such as LOADING on the first connection: the run ID is enough to identify the node.
                 Err(_) if bound.is_none() && identity.run_id.is_some() => None,
                 nodes => nodes?,
             };
@@ -62,7 +62,7 @@ impl Identity {
     }
 }
 
-/// Returns `None` if the command is renamed or forbidden.
+/// Returns the text of a reply, or `None` if the command is renamed or forbidden.
 fn text_of(reply: Value) -> Result<Option<String>, ClientError> {
     match reply.error().map(ClientError::Reply) {
         None => Ok(Some(reply.text())),
@@ -71,7 +71,7 @@ fn text_of(reply: Value) -> Result<Option<String>, ClientError> {
     }
 }
 
-/// The node behind each address that a command has used. All clones share the same table.
+/// Maps each address that the tool has used to the node behind it. Clones share the same map.
 #[derive(Clone, Default, Debug)]
 pub struct KnownNodes(Arc<Mutex<BTreeMap<Address, Identity>>>);
 
@@ -96,7 +96,8 @@ impl KnownNodes {
         self.table().get(address).cloned()
     }
 
-    /// Binds an address to the node that has answered there. If it is bound to another node, returns that one instead.
+    /// Binds `address` to `found`, the node that answered there. If the address is already bound to a different node,
+    /// fails with that node's identity.
     pub(crate) fn confirm(&self, address: &Address, found: &Identity) -> Result<(), Identity> {
         let mut table = self.table();
         match table.get(address) {
@@ -112,7 +113,7 @@ impl KnownNodes {
         self.table().insert(address.clone(), found);
     }
 
-    /// Returns the other addresses that a node announces or has answered on.
+    /// Returns the addresses that `node` announces or has answered on, leaving out `except`.
     pub(crate) fn other_addresses(&self, node: &Identity, except: &Address) -> Vec<Address> {
         let table = self.table();
         let seen = table.iter().filter(|(_, other)| other.is(node)).map(|(address, _)| address);

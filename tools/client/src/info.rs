@@ -1,4 +1,4 @@
-//! Parses the output of INFO and CLUSTER INFO, which consists of lines `name:value`, and replies with names and values.
+//! Parses the `name:value` lines of INFO and CLUSTER INFO, as well as array replies of name-value pairs.
 
 use protocol::Value;
 use std::collections::{BTreeMap, HashMap};
@@ -12,8 +12,7 @@ impl Info {
         Info(fields.map(|(name, value)| (name.to_owned(), value.trim_end().to_owned())).collect())
     }
 
-    /// Parses an array whose elements are a name, its value, the next name, and so on. CONFIG GET and SENTINEL MASTERS
-    /// have such replies.
+    /// Parses an array of alternating names and values, as found in CONFIG GET and SENTINEL MASTERS replies.
     pub fn from_pairs(reply: &Value) -> Info {
         let pairs = reply.items().chunks_exact(2);
         let text = |value: &Value| value.integer().map_or_else(|| value.text(), |number| number.to_string());
@@ -29,12 +28,12 @@ impl Info {
         self.text(name).parse().ok()
     }
 
-    /// Returns the fields whose names begin with `prefix`, without it, in any order.
+    /// Returns the fields whose names start with `prefix`, in arbitrary order and with the prefix stripped.
     pub fn prefixed<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.0.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, &**value)))
     }
 
-    /// Returns the numbers and values of fields such as `db0` and `db11`, in the order of their numbers.
+    /// Returns the numeric suffix and value of fields such as `db0` and `db11`, sorted by suffix.
     pub fn numbered(&self, prefix: &str) -> impl Iterator<Item = (u32, &str)> + use<'_> {
         let fields = self
             .0
@@ -43,7 +42,7 @@ impl Info {
         fields.collect::<BTreeMap<u32, &str>>().into_iter()
     }
 
-    /// Returns the databases with their numbers of keys. Their lines have the form `dbN:keys=…,expires=…`.
+    /// Returns the index and key count of each database, parsed from the `dbN:keys=…,expires=…` lines.
     pub fn databases(&self) -> impl Iterator<Item = (u64, u64)> {
         self.numbered("db")
             .filter_map(|(db, value)| Some((db.into(), attribute(value, ',', "keys")?.parse().ok()?)))
@@ -60,7 +59,7 @@ pub fn field<'a>(pairs: &'a Value, name: &str) -> Option<&'a Value> {
     pairs.items().chunks_exact(2).find(|pair| pair[0].bytes() == Some(name.as_bytes())).map(|pair| &pair[1])
 }
 
-/// Parses the reply of FUNCTION LIST WITHCODE. Returns the code of each library by its name.
+/// Parses a FUNCTION LIST WITHCODE reply into a map from library name to source code.
 pub fn libraries(reply: &Value) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let bytes = |library, name| field(library, name)?.bytes().map(Vec::from);
     reply

@@ -28,8 +28,8 @@ pub struct Auth {
     pub socket: SocketOptions,
     /// If set, every connection verifies which node it has reached.
     pub known_nodes: Option<KnownNodes>,
-    /// Asks Balas for the addresses that the nodes use among themselves. Those for clients are unreachable from inside a
-    /// container with mapped ports.
+    /// Whether to ask Balas to report the addresses that nodes use among themselves. The client-facing addresses are
+    /// unreachable from inside a container with mapped ports.
     pub wants_internal_addresses: bool,
 }
 
@@ -68,8 +68,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects and authenticates. With [`Auth::known_nodes`], the connection leads to the same node as the earlier ones to
-    /// this address. If that node cannot be found, the error is [`ClientError::OtherNode`].
+    /// Connects and authenticates. If [`Auth::known_nodes`] is set, guarantees that the connection reaches the same
+    /// node as earlier connections to this address, or fails with [`ClientError::OtherNode`].
     pub fn connect(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
         Client::find(address, auth)?.map_err(|_| ClientError::OtherNode)
     }
@@ -92,7 +92,8 @@ impl Client {
         let Some(known) = &auth.known_nodes else { return Client::log_in(address, auth).map(Ok) };
         let (client, found) = Client::identified(address, auth, known.get(address).as_ref())?;
         let Err(bound) = known.confirm(address, &found) else { return Ok(Ok(client)) };
-        // A node that announces this address has taken it over, so no load balancer is involved.
+        // Search for the expected node, unless the node that answered announces this address as its own. In that case
+        // it has taken the address over, and no load balancer is involved.
         if found.own_address.as_ref() != Some(address) {
             let others = known.other_addresses(&bound, address);
             if let Some(client) = others.iter().find_map(|other| Client::detour(other, auth, &bound)) {
@@ -126,7 +127,7 @@ impl Client {
         Ok((client, identity))
     }
 
-    /// Whether connections to an address reach several nodes. A load balancer that keeps a client on one node is not noticed.
+    /// Whether connections to an address reach different nodes. Does not detect a load balancer with sticky sessions.
     pub fn is_load_balancer(address: &Address, auth: &Auth) -> Result<bool, ClientError> {
         let (_, first) = Client::identified(address, auth, None)?;
         if first.own_address.as_ref() == Some(address) || !first.is_known() {
@@ -157,8 +158,8 @@ impl Client {
         Ok(node.own_address.clone().filter(is_better).unwrap_or_else(|| address.clone()))
     }
 
-    /// Connects to a master. If a load balancer also leads to replicas, binds its address to the master. Returns a replica if
-    /// there is no other choice.
+    /// Connects to a master. If `address` is a load balancer that also routes to replicas, reconnects until a master
+    /// answers and binds the address to that master. Falls back to a replica if no master is found.
     pub fn discover_master(address: &Address, auth: &Auth) -> Result<Client, NodeError> {
         let mut first = Client::discover(address, auth).map_err(|error| error.at(address))?;
         let Some(known) = &auth.known_nodes else { return Ok(first) };
@@ -192,7 +193,7 @@ impl Client {
             }
         }
         if auth.wants_internal_addresses {
-            // A node that rejects this continues to report its client-facing addresses.
+            // Ignore an error reply: the node then keeps reporting its client-facing addresses.
             client.connection.call(&["CLIENT", "CAPA", "balas-internal-addresses"])?;
         }
         Ok(client)
@@ -242,7 +243,8 @@ impl Client {
         Ok(Info::parse(&self.request(&["INFO"])?.text()))
     }
 
-    /// Returns the result of TIME in microseconds, if it is valid. Unlike INFO, it follows a clock that a test has advanced.
+    /// Returns the server's TIME in microseconds, or `None` if the reply is malformed. Unlike the time in INFO, this
+    /// reflects clock adjustments made by tests.
     pub fn time_us(&mut self) -> Result<Option<u64>, NodeError> {
         let time = self.request(&["TIME"])?;
         let part = |at: usize| time.items().get(at)?.text().parse::<u64>().ok();

@@ -12,7 +12,7 @@ const ATTEMPTS_MAX: usize = 5;
 
 pub struct Router {
     auth: Auth,
-    /// The node for slots whose owner is unknown.
+    /// The node to try when a slot's owner is unknown.
     seed: Address,
     owners: Vec<Option<Address>>,
     connections: HashMap<Address, Client>,
@@ -83,8 +83,8 @@ pub struct Redirect {
 }
 
 impl Redirect {
-    /// Parses an error such as `MOVED 3999 127.0.0.1:6381` or `ASK …` of the node `from`. If it contains no host, the
-    /// target is on the host of `from`.
+    /// Parses an error such as `MOVED 3999 127.0.0.1:6381` or `ASK …`, sent by the node at `from`. A missing host
+    /// defaults to the sender's host.
     pub fn parse(text: &str, from: &Address) -> Option<Redirect> {
         let mut words = text.split(' ');
         let ask = match words.next()? {

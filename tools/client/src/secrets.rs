@@ -20,7 +20,8 @@ pub fn hide(text: impl ToString) -> String {
 
 fn hide_in(text: String, secrets: &[(String, &str)]) -> String {
     secrets.iter().fold(text, |text, (secret, shown)| {
-        // An argument is also quoted with escapes, or as a path without double slashes.
+        // A message may also quote an argument in escaped form, or as a path with double slashes collapsed, so redact
+        // those forms too.
         let forms =
             [secret.clone(), printable(secret), PathBuf::from_iter(Path::new(secret)).display().to_string()];
         forms.iter().fold(text, |text, form| text.replace(form, shown))
@@ -34,7 +35,7 @@ fn secrets_of(arg: &str) -> Vec<(String, &'static str)> {
     let rest = &arg[start..];
     let mut secrets = Vec::new();
     let is_url = rest.starts_with("://");
-    // `HOST:PORT@BUS-PORT` has no login.
+    // The `@` in `HOST:PORT@BUS-PORT` does not indicate credentials.
     let has_only_ports = rest.bytes().all(|byte| byte.is_ascii_digit() || b":@".contains(&byte));
     let query = rest.find('?').filter(|at| is_url && rest[*at..].contains('='));
     match rest.rfind('@') {
@@ -42,7 +43,7 @@ fn secrets_of(arg: &str) -> Vec<(String, &'static str)> {
         Some(end) if !has_only_ports => {
             secrets.push((rest[..=end].to_owned(), if is_url { "://***@" } else { ":***@" }))
         }
-        // Without an `@`, the credentials cannot be distinguished from the host.
+        // Redact everything after the scheme: without an `@`, the credentials cannot be distinguished from the host.
         None if is_url && has_colon_without_port(&rest[3..query.unwrap_or(rest.len())]) => {
             return vec![(rest.to_owned(), "://***")];
         }

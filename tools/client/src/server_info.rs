@@ -67,12 +67,12 @@ impl Info {
         self.link() == Some(MasterLink::Up)
     }
 
-    /// Returns the master that a replica follows, or tries to.
+    /// Returns the address of a replica's configured master, whether or not the link is up.
     pub fn master(&self) -> Option<Address> {
         Some(Address::new(self.text("master_host"), self.text("master_port").parse().ok()?))
     }
 
-    /// Returns the end of this server's replication stream.
+    /// Returns the offset of the end of this server's replication stream.
     pub fn offset(&self) -> Option<u64> {
         self.number("master_repl_offset")
     }
@@ -118,18 +118,18 @@ impl Info {
         }
     }
 
-    /// Whether a snapshot is being written: for a save, a sync or a rewrite of the AOF.
+    /// Whether a snapshot is being written for a background save, a full sync or an AOF rewrite.
     pub fn has_snapshot(&self) -> bool {
         [self.text("rdb_bgsave_in_progress"), self.text("aof_rewrite_in_progress")].contains(&"1")
     }
 
-    /// Returns the memory that counts towards `maxmemory`.
+    /// Returns the number of bytes that count toward `maxmemory`.
     pub fn counted_bytes(&self) -> u64 {
         let number = |name| self.number(name).unwrap_or(0);
         number("used_memory").saturating_sub(number("mem_not_counted_for_evict"))
     }
 
-    /// Returns the memory that is left below `maxmemory`, or `None` if the server reports no limit.
+    /// Returns the number of bytes left before `maxmemory` is reached, or `None` if the server reports no limit.
     pub fn free_bytes(&self) -> Option<u64> {
         let limit = self.number("maxmemory").filter(|limit| *limit > 0)?;
         Some(limit.saturating_sub(self.counted_bytes()))

@@ -1,4 +1,5 @@
-//! Reads the reply to SYNC or PSYNC. The caller's `receive` waits for more bytes, like [`Connection::read`].
+//! Reads the reply to SYNC or PSYNC. Callers supply a `receive` callback that waits for more bytes, such as
+//! [`Connection::read`].
 
 use crate::connection::Connection;
 use bytes::{Buf, BytesMut};
@@ -23,7 +24,7 @@ pub fn read_line<E>(
     }
 }
 
-/// The unread rest of a snapshot.
+/// The unread remainder of a snapshot, delimited by a byte count or an EOF marker.
 #[derive(Clone, Copy)]
 pub enum Payload {
     Sized(u64),
@@ -32,7 +33,7 @@ pub enum Payload {
 }
 
 impl Payload {
-    /// Parses the line before a snapshot.
+    /// Parses the header line that precedes a snapshot: `$<length>` or `$EOF:<marker>`.
     pub fn parse(line: &str) -> Option<Payload> {
         match line.trim_end().strip_prefix("$EOF:") {
             Some(mark) => mark.as_bytes().try_into().ok().map(Payload::Marked),
@@ -40,7 +41,7 @@ impl Payload {
         }
     }
 
-    /// Returns the next bytes, or `None` at the end.
+    /// Returns the next chunk of at most `bytes_max` bytes, or `None` at the end of the snapshot.
     pub fn read<E>(
         &mut self,
         connection: &mut Connection,

@@ -13,9 +13,9 @@ use transport::TlsSession;
 /// Socket timeouts. `None` means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timeouts {
-    /// For each address of the host, and for each step of the TLS handshake.
+    /// Applies separately to each of the host's IP addresses and to each step of the TLS handshake.
     pub connect: Option<Duration>,
-    /// For each read and each write.
+    /// Applies to each read and each write.
     pub io: Option<Duration>,
 }
 
@@ -86,7 +86,7 @@ impl Socket {
         if session.handshake(&mut self.plain)? { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
     }
 
-    /// Sets the timeout for each read and each write. After it, they fail with `WouldBlock`.
+    /// Sets the read and write timeout. An operation that times out fails with `WouldBlock`.
     pub fn set_timeout(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         if timeout != self.timeout {
             match &self.plain {
@@ -113,7 +113,7 @@ impl Socket {
         }
     }
 
-    /// Returns the IP address that has accepted the connection. `None` for a Unix socket.
+    /// Returns the peer's IP address, or `None` for a Unix socket.
     pub fn peer_ip(&self) -> Option<IpAddr> {
         let PlainSocket::Tcp(tcp) = &self.plain else { return None };
         tcp.peer_addr().ok().map(|address| address.ip())
@@ -166,7 +166,7 @@ impl Write for Socket {
         }
     }
 
-    /// Sends what is encrypted already. Fails with `WouldBlock` if the socket does not accept all of it.
+    /// Sends any buffered TLS data. Fails with `WouldBlock` if the socket does not accept all of it.
     fn flush(&mut self) -> io::Result<()> {
         let Some(session) = &mut self.tls else { return Ok(()) };
         session.flush(&mut self.plain)?;
@@ -175,7 +175,7 @@ impl Write for Socket {
 }
 
 impl Drop for Socket {
-    /// Ends TLS in an orderly way. Otherwise, the server logs an error.
+    /// Shuts down the TLS session cleanly, so that the server does not log an error.
     fn drop(&mut self) {
         if self.has_tls()
             && self.set_nonblocking(true).is_ok()

@@ -2,14 +2,14 @@
 
 use std::fmt::Write;
 
-/// Returns the text on one line. Control characters and bytes that are not UTF-8 are written as `\xHH`.
+/// Escapes control characters, including newlines, and invalid UTF-8 bytes as `\xHH`.
 pub fn printable(text: impl AsRef<[u8]>) -> String {
     let mut out = String::with_capacity(text.as_ref().len());
     push_escaped(&mut out, text.as_ref(), &[]);
     out
 }
 
-/// Like [`printable`], but keeps tabs and the ends of lines, `\n` and `\r\n`.
+/// Like [`printable`], but keeps tabs and line endings (`\n` and `\r\n`).
 pub fn printable_lines(text: impl AsRef<[u8]>) -> String {
     let mut out = String::with_capacity(text.as_ref().len());
     for line in text.as_ref().split_inclusive(|&byte| byte == b'\n') {

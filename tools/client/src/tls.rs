@@ -10,17 +10,17 @@ use transport::{Failure, ServerCheck, TlsContext, TlsError, TlsOptions, TlsSessi
 #[derive(Clone, Debug)]
 pub struct Tls {
     config: Arc<ClientConfig>,
-    /// The host name that is sent to every node at the beginning of a connection (SNI), instead of its own.
+    /// If set, the SNI name to send to every node in place of that node's host name.
     server_name: Option<String>,
 }
 
 impl Tls {
-    /// Loads the files. Errors name the directives of redis.conf that correspond to `options`.
+    /// Loads the certificate and key files. Errors refer to each option by its redis.conf directive.
     pub fn load(options: &TlsOptions) -> Result<Tls, TlsError> {
         Ok(Tls { config: TlsContext::for_client(options, ServerCheck::Issuer)?, server_name: None })
     }
 
-    /// Begins a connection to `host`.
+    /// Creates a TLS session for a connection to `host`.
     pub fn session(&self, host: &str) -> io::Result<TlsSession> {
         TlsSession::client(&self.config, self.server_name.as_deref().unwrap_or(host))
     }
@@ -32,7 +32,7 @@ impl From<Arc<ClientConfig>> for Tls {
     }
 }
 
-/// The options for TLS that all tools share with `redis-cli`. Those that are not given are empty.
+/// The TLS command-line options that all tools share with `redis-cli`. Unset options are empty.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct TlsFlags {
     pub cacert: String,
@@ -44,12 +44,13 @@ pub struct TlsFlags {
     pub sni: Option<String>,
     /// Accept every certificate.
     pub insecure: bool,
-    /// Require that a certificate has the name in `sni`, or else the host of its node.
+    /// Require the server's certificate to match `sni`, or the node's host if `sni` is unset.
     pub verify_hostname: bool,
 }
 
 impl TlsFlags {
-    /// Loads the files. Warns on standard error if any publicly issued certificate would be accepted.
+    /// Loads the certificate and key files. Warns on stderr if the settings would accept every publicly issued
+    /// certificate.
     pub fn load(self) -> Result<Tls, TlsFlagsError> {
         let uses_system_store = self.cacert.is_empty() && self.cacertdir.is_empty();
         let options = TlsOptions {
@@ -70,7 +71,7 @@ impl TlsFlags {
         if uses_system_store && check == ServerCheck::Issuer {
             warn_of_unverified_hostname();
         }
-        // rustls sends only host names, never IP addresses.
+        // SNI can always be enabled, because rustls omits it when the host is an IP address.
         Arc::make_mut(&mut config).enable_sni = true;
         Ok(Tls { config, server_name: self.sni })
     }
@@ -87,7 +88,7 @@ fn warn_of_unverified_hostname() {
     });
 }
 
-/// An error whose text names the option, instead of the directive of redis.conf.
+/// A TLS configuration error whose message names the command-line option instead of the redis.conf directive.
 #[derive(Debug)]
 pub struct TlsFlagsError(TlsError);
 
@@ -113,7 +114,7 @@ impl fmt::Display for TlsFlagsError {
 
 impl std::error::Error for TlsFlagsError {}
 
-/// Describes an error of a connection. If an option can correct it, the text names the option.
+/// Returns a user-facing message for a connection error, naming the option that would fix it, if any.
 pub fn describe(error: &io::Error) -> String {
     let Some(Failure(fault)) = error.get_ref().and_then(|inner| inner.downcast_ref()) else {
         return error.to_string();

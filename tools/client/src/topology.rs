@@ -6,7 +6,7 @@ use protocol::SLOT_COUNT;
 use serde::Serialize;
 use std::fmt;
 
-/// The default distance between the port of a node and that of its cluster bus.
+/// The default offset from a node's client port to its cluster bus port.
 pub const BUS_PORT_OFFSET: u16 = 10_000;
 
 /// The slots `first..=last`.
@@ -77,12 +77,12 @@ impl Direction {
     }
 }
 
-/// A slot that a node migrates or imports.
+/// A slot in the migrating or importing state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OpenSlot {
     pub slot: u16,
     pub direction: Direction,
-    /// The ID of the other node of the migration.
+    /// The ID of the node at the other end of the migration.
     pub peer: String,
 }
 
@@ -103,7 +103,7 @@ impl fmt::Display for OpenSlot {
     }
 }
 
-/// One line of CLUSTER NODES. Its texts have no control characters.
+/// One line of CLUSTER NODES. Control characters are escaped in all string fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Node {
     pub id: String,
@@ -120,7 +120,7 @@ pub struct Node {
     pub slots: Vec<SlotRange>,
     /// The migrating and importing slots. A node reports these only for itself.
     pub open_slots: Vec<OpenSlot>,
-    /// The number of the line in the reply.
+    /// The zero-based index of this line in the reply.
     pub position: usize,
 }
 
@@ -133,7 +133,7 @@ impl Node {
         self.is("master")
     }
 
-    /// Whether the node has failed, or may have.
+    /// Whether the node is flagged FAIL or PFAIL.
     pub fn is_suspected(&self) -> bool {
         self.is("fail") || self.is("fail?")
     }
@@ -155,7 +155,8 @@ impl Node {
         ranges.join(" ")
     }
 
-    /// Parses a line `id ip:port@bus[,host] flags master ping pong epoch link slot…` of the node `from`.
+    /// Parses a line of the form `id ip:port@bus[,host] flags master ping pong epoch link slot…`. `from` is the address
+    /// of the queried node.
     fn parse(line: &str, position: usize, from: &Address) -> Option<Node> {
         let line = printable(line);
         let mut words = line.split_ascii_whitespace();
@@ -163,7 +164,7 @@ impl Node {
         let mut endpoint = words.next()?.split(',');
         let mut ports = endpoint.next()?.split('@');
         let (host, port) = ports.next()?.rsplit_once(':')?;
-        // A node does not know its own IP address until it has met another node.
+        // Fall back to the queried host: a node does not know its own IP address until it has met another node.
         let host = if host.is_empty() { &from.host } else { host };
         let mut node = Node {
             id,
@@ -190,14 +191,14 @@ impl Node {
     }
 }
 
-/// The output of CLUSTER NODES of one node.
+/// One node's view of the cluster, as reported by CLUSTER NODES.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct View {
     pub nodes: Vec<Node>,
 }
 
 impl View {
-    /// Parses the output of the node `from`. Returns `None` if a line is invalid.
+    /// Parses the CLUSTER NODES reply of the node at `from`. Returns `None` if a line is invalid.
     pub fn parse(text: &str, from: &Address) -> Option<View> {
         let lines = text.lines().filter(|line| !line.trim().is_empty());
         let nodes = lines.enumerate().map(|(position, line)| Node::parse(line, position, from));
@@ -215,7 +216,7 @@ impl View {
         self.nodes.iter().filter(|node| !node.is("noaddr") && !node.is("handshake"))
     }
 
-    /// Returns a node to which the link of the cluster bus is still being set up.
+    /// Returns a node that is still in handshake or whose cluster bus link is not connected, if any.
     ///
     /// Gossip can arrive before CLUSTER MEET, so a member may be listed a second time as a handshake. Only a MEET from
     /// an unknown node starts a handshake, so no new ones appear once a node knows all members.
@@ -252,8 +253,8 @@ impl View {
         self.owners().iter().flatten().count()
     }
 
-    /// Returns a text with the masters, replicas and slots of all members. It is equal for two nodes if they agree
-    /// about these.
+    /// Returns a canonical string that lists each member's ID, master and slots. Two views have the same signature if
+    /// they agree on the topology.
     pub fn signature(&self) -> String {
         let mut lines: Vec<String> = self
             .members()

@@ -20,7 +20,7 @@ use survey::{Error, aftermath, prompt};
 /// A set of keys.
 #[derive(Clone, Debug)]
 pub struct Keys {
-    /// `None` means all databases.
+    /// The database index, or `None` for all databases.
     pub db: Option<u64>,
     pub slots: BTreeSet<u16>,
     /// A glob-style pattern. `None` means all names.
@@ -47,17 +47,17 @@ impl Keys {
 #[derive(Clone, Debug)]
 pub enum AffectedData {
     Keys(Keys),
-    /// The writes of a master that its successor has not received.
+    /// A master's most recent writes, which the node replacing it has not received.
     LastWrites(Keys),
     /// A replica's dataset, whose keys also exist on a master.
     Copy,
-    /// Keys that also exist on their slot's owner. Clients see only the owner's copy.
+    /// Extra copies of keys that also exist on the slot's owner. Clients see only the owner's copy.
     Duplicates,
     /// The keys that a node evicts to get below its `maxmemory`.
     Evicted,
-    /// A function library, by its name.
+    /// The function library with this name.
     Library(Vec<u8>),
-    /// An alias of an index, by its name.
+    /// The search index alias with this name.
     Alias(Vec<u8>),
     Index {
         db: u64,
@@ -151,7 +151,7 @@ impl fmt::Display for Keys {
 #[derive(Default)]
 pub struct LossPermit {
     pub allowed: Vec<(Effect, AffectedData)>,
-    /// What the user can do about a refusal, such as `Give --replace to delete them`.
+    /// The hint to show when a plan exceeds this permit, such as a suggestion to pass `--replace`.
     pub advice: &'static str,
 }
 
@@ -186,7 +186,8 @@ impl LossPermit {
     }
 }
 
-// The options of a command that changes a deployment. A doc comment would replace the help text of that command.
+// The options shared by commands that change a deployment. This is not a doc comment, because clap would use it in
+// place of each command's help text.
 #[derive(Args, Clone, Copy, Default)]
 pub struct ConfirmOptions {
     /// Show the plan, including everything it would delete or overwrite, without making changes
@@ -257,8 +258,8 @@ impl Plan {
         Ok(Approval { losses: self.losses })
     }
 
-    /// Like [`Plan::approve`], but asks `question`, if any. It must be answered, or skipped with `--yes`, even without
-    /// a terminal.
+    /// Like [`Plan::approve`], but asks `question`, if any. Unless `--yes` was passed, an answer is required even when
+    /// there is no terminal.
     pub fn approve_asking(
         self,
         question: Option<&str>,
@@ -293,13 +294,14 @@ pub struct Approval {
 }
 
 impl Approval {
-    /// Approves steps that destroy nothing, for a command that has no dry run or prints its own.
+    /// Approves non-destructive steps, for a command that has no dry run or implements the dry run itself.
     pub fn without_losses() -> Approval {
         Approval { losses: Vec::new() }
     }
 
-    /// Fails unless the plan has declared these losses. A step calls this with what it is about to destroy, because the
-    /// deployment can have changed since the plan. Nodes are not compared: after a failover, another one has the data.
+    /// Fails unless the approved plan declared these losses. Each step calls this before destroying data, because the
+    /// deployment may have changed since planning. Node addresses are ignored, because a failover may have moved the
+    /// data to another node.
     pub fn require(&self, losses: &[Loss]) -> Result<(), Error> {
         LossPermit {
             advice: "This was not in the plan. Run the command again",

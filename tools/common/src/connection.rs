@@ -1,4 +1,4 @@
-//! The arguments that say where a node is, and how to connect to it.
+//! Command-line arguments for locating a node and connecting to it.
 
 use clap::Args;
 use client::{Address, Auth, ConnectionSettings, Tls, TlsFlags, Uri};
@@ -66,7 +66,8 @@ impl SeedLocation {
         SeedLocation::new(address, options)
     }
 
-    /// Builds the seed location for a command that takes either paths or an address. Returns `None` for paths.
+    /// Builds the seed location for a command that takes either paths or an address. Returns `None` if the arguments
+    /// are paths.
     pub fn instead_of(paths: &[PathBuf], options: SeedOptions) -> Result<Option<SeedLocation>, Error> {
         let place = SeedLocation { seed_address: None, options };
         match paths {
@@ -104,13 +105,14 @@ impl SeedLocation {
     }
 }
 
-/// Whether `BALASCLI_HOST` or `BALASCLI_PORT` is set. Also true if a variable is invalid, so that no default hides that.
+/// Whether `BALASCLI_HOST` or `BALASCLI_PORT` is set. Also true if a connection variable is invalid, so that callers
+/// report the error instead of falling back to a default.
 pub fn environment_has_address() -> bool {
     let mut access = ConnectionSettings::default();
     access.add_environment().is_err() || access.host.is_some() || access.port.is_some()
 }
 
-/// Parses an address on the command line of any tool: `HOST:PORT`, a port of 127.0.0.1, `localhost`, an IP address or a URI.
+/// Parses a command-line address: `HOST:PORT`, a bare port on 127.0.0.1, `localhost`, an IP address or a URI.
 ///
 /// Other hostnames need a port, because they cannot be distinguished from a file, a command or a misplaced password.
 pub fn address_or_uri(text: &str) -> Result<ConnectionSettings, String> {
@@ -132,7 +134,7 @@ pub fn address_or_uri(text: &str) -> Result<ConnectionSettings, String> {
     Ok(access)
 }
 
-/// Like [`address_or_uri`], for a node that shares its login with the other nodes of the command.
+/// Like [`address_or_uri`], but rejects URIs. Used when all nodes on the command line share the same credentials.
 pub fn member_address(text: &str) -> Result<Address, String> {
     if text.contains("://") {
         return Err("expected HOST:PORT, not a URI. Pass credentials and TLS settings as options".into());
@@ -194,10 +196,11 @@ impl Login {
         })
     }
 
-    /// Returns the credentials for one of two deployments. Its `own` settings override the shared options.
+    /// Returns the credentials for one deployment in a command that connects to two. The deployment's `own` settings
+    /// override the shared options.
     pub fn auth_for(&self, own: ConnectionSettings, other_has_tls: bool) -> Result<Auth, Error> {
         let has_tls = self.tls.tls.then_some(true).or(own.has_tls);
-        // The options for TLS can be meant for the other deployment alone.
+        // Ignore the shared TLS options if only the other deployment uses TLS.
         let mut tls =
             if other_has_tls && has_tls != Some(true) { TlsFlags::default() } else { self.tls.flags() };
         if !own.tls.cacert.is_empty() {
@@ -262,7 +265,8 @@ impl SentinelLogin {
         Ok(self.with_servers(self.servers.auth()?))
     }
 
-    /// Like [`SentinelLogin::load`], for one of two deployments. Its `own` settings replace the options.
+    /// Like [`SentinelLogin::load`], but for one deployment in a command that connects to two. The deployment's `own`
+    /// settings override the shared options.
     pub fn load_for(&self, own: ConnectionSettings, other_has_tls: bool) -> Result<Logins, Error> {
         Ok(self.with_servers(self.servers.auth_for(own, other_has_tls)?))
     }

@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 
 const NAME: &str = "balas";
 
-/// Returns the shell word that runs this program: `balas` if the PATH leads to it, and otherwise its path.
+/// Returns the shell word that runs this program: `balas` if a PATH lookup finds this executable, or else the
+/// executable's path.
 pub fn program() -> &'static str {
     static WORD: LazyLock<Option<String>> = LazyLock::new(|| Some(shell_word(path_to_type()?.to_str()?)));
     WORD.as_deref().unwrap_or(NAME)
@@ -44,7 +45,7 @@ pub fn in_hints(message: String) -> String {
     text
 }
 
-/// Returns a word for the command line of a shell, in quotes if necessary.
+/// Quotes `word` for the shell, if necessary.
 pub fn shell_word(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:".contains(c);
     if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }

@@ -5,8 +5,8 @@
 
 #![forbid(unsafe_code)]
 
-/// Prints a line to stdout, unless that is [reserved](output::reserve_for_json). Unlike `println!`, does not panic if
-/// stdout is closed, so that the command can still stop the nodes that it has started.
+/// Prints a line to stdout, or to stderr if stdout is [reserved for JSON](output::reserve_for_json). Unlike `println!`,
+/// does not panic if stdout is closed, so that the command can still stop the nodes it started.
 #[macro_export]
 macro_rules! print_line {
     ($($words:tt)*) => {

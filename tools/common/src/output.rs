@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 static IS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// With `is_json`, sends all further text to stderr.
+/// If `is_json` is true, reserves stdout for JSON and sends all further plain text to stderr.
 pub fn reserve_for_json(is_json: bool) {
     IS_JSON.store(is_json, Ordering::Relaxed);
 }

@@ -1,9 +1,10 @@
-//! The progress bars, and counts in messages.
+//! Progress bars, and formatting of counts for messages.
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use std::time::Duration;
 
-/// Returns a bar on stderr, if that is a terminal. It disappears when its last copy is dropped.
+/// Creates a progress bar, which is drawn only if stderr is a terminal. The bar is cleared when its last clone is
+/// dropped.
 fn bar(action: &'static str, total: u64, amounts: &str) -> ProgressBar {
     let template = format!("{{bar:24}} {action}: {amounts}");
     let style = ProgressStyle::with_template(&template).expect("the template is valid");
@@ -22,7 +23,7 @@ pub fn of_bytes(action: &'static str, total: u64) -> ProgressBar {
     bar(action, total, "{binary_bytes}/{binary_total_bytes}")
 }
 
-/// Returns a text such as `1 key` or `2 keys`.
+/// Formats a count with the singular or plural noun, such as `1 key` or `2 keys`.
 pub fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }

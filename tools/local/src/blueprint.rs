@@ -1,8 +1,8 @@
 //! Generates the files for new nodes from the user's options and settings.
 //!
-//! No setting is dropped silently. An unusable setting is an error if it comes from a command-line option. It only
-//! produces a note if it comes from a config file, which may have been written for another machine. The same applies to
-//! the `settings` of the Python and Node.js test packages, for compatibility with release 0.2.0.
+//! No setting is dropped silently. An unusable setting from a command-line option is an error. One from a config file
+//! only produces a note, because the file may have been written for another machine. Unusable `settings` passed by the
+//! Python and Node.js test packages also only produce a note, for compatibility with release 0.2.0.
 //!
 //! The files do not contain the path of the deployment, so its directory can be renamed and copied.
 
@@ -24,13 +24,14 @@ pub struct DeploymentTemplate<'a> {
     pub options: &'a Options,
     counts: NodeCounts,
     servers: Directives,
-    /// The `sentinel` lines of the user.
+    /// The `sentinel` directives that the user supplied.
     for_sentinels: Vec<Directive>,
     /// The contents of the ACL file. Each server gets a copy, so that ACL SAVE does not modify the user's file.
     users: Option<Vec<u8>>,
-    /// Nodes and tools connect to `tls-port`.
+    /// Whether nodes and tools connect to `tls-port` rather than `port`.
     uses_tls: bool,
-    /// Whether the Sentinels use the servers' `bind`. A `bind` in a server's config file is not enough to expose them.
+    /// Whether the Sentinels use the servers' `bind` addresses. This requires a command-line option, so that a `bind`
+    /// in a server's config file does not expose the Sentinels.
     sentinels_share_bind: bool,
     /// The first node's port, or `None` to pick free ports.
     first_port: Option<u16>,
@@ -81,7 +82,8 @@ impl<'a> DeploymentTemplate<'a> {
         self.servers.last(name).is_some_and(|line| matches!(line.source, Some((_, Origin::Arguments))))
     }
 
-    /// Removes a directive that the nodes cannot use.
+    /// Rejects a directive that the nodes cannot use. Depending on its origin, either fails or removes it with a note
+    /// (see the module docs).
     fn reject(&mut self, name: &str, reason: &str) -> Result<(), Error> {
         if let Some((place, origin)) = self.servers.last(name).and_then(|line| line.source.as_ref()) {
             let place = describe(place);
@@ -197,12 +199,12 @@ impl<'a> DeploymentTemplate<'a> {
         if has_one_database {
             self.servers.set_default("databases", "1");
         }
-        // The default waits five seconds for more replicas.
+        // Start full syncs immediately. By default, a master waits five seconds for more replicas.
         self.servers.set_default("repl-diskless-sync-delay", "0");
         Ok(())
     }
 
-    /// Puts the password of the user `default` into `requirepass`, where the tools look for it.
+    /// Stores the `default` user's password in `requirepass`, where the tools look for it.
     fn choose_password(&mut self) -> Result<(), Error> {
         let replicates_as_default = self.servers.value("masteruser").is_none_or(|user| user == "default");
         let (password, reason) = match (&self.options.password, self.password_of_rules()) {
@@ -242,10 +244,10 @@ impl<'a> DeploymentTemplate<'a> {
 
     /// Sets the listen addresses. Nodes and tools always connect through 127.0.0.1, whatever else is bound.
     fn choose_addresses(&mut self) -> Result<(), Error> {
-        // The container image has a different default. This also protects a `default` user whose rules override the
-        // password.
+        // Enable protected mode explicitly, because the container image has a different default. It also guards a
+        // `default` user whose ACL rules remove the password.
         self.servers.set_default("protected-mode", "yes");
-        // A test may be exercising protected mode itself.
+        // Allow a test to set a public `bind` without a password: it may be testing protected mode.
         let is_setting_of_test = self.options.starter == StartCommand::Control
             && self.options.bind.is_none()
             && self.is_from_option("bind");
@@ -348,7 +350,7 @@ impl<'a> DeploymentTemplate<'a> {
         let (choice, reason) =
             if self.uses_tls { ("yes", "the nodes use TLS") } else { ("no", "the nodes do not use TLS") };
         for name in links {
-            // Redis without TLS does not know these directives.
+            // Set these directives only when needed, because Redis built without TLS rejects them.
             if self.uses_tls || !has_tls_port && self.servers.is(name, "yes") {
                 self.require(name, choice, reason)?;
             }

@@ -7,8 +7,8 @@
 //!         /node.key
 //! ```
 //!
-//! All nodes have the same certificate. They run on one machine as one user, so whoever can read the key of one node
-//! can read those of the others.
+//! All nodes share one certificate. Separate keys would add no security: the nodes run as the same user on one machine,
+//! so anyone who could read one key could read them all.
 //!
 //! Renewal reuses the private keys. An old copy of `ca.crt` therefore still validates a new `node.crt`, and each
 //! renewal replaces only one file.
@@ -39,11 +39,12 @@ const CA_DAYS: i64 = 10 * 365;
 /// warnings.
 const RENEW_DAYS: i64 = 30;
 
-/// Only the user can read private keys.
+/// The file mode for private keys, which only the owner may read.
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
-/// The TLS directives of the nodes. The paths are relative to the directory of a node, so that the cluster can be moved.
+/// The nodes' TLS directives. Paths are relative to each node's directory, so that the deployment directory can be
+/// moved.
 pub(crate) const DIRECTIVES: [(&str, &str); 3] = [
     ("tls-ca-cert-file", "../tls/ca.crt"),
     ("tls-cert-file", "../tls/node.crt"),
@@ -55,7 +56,7 @@ pub(crate) struct Certificates {
 }
 
 impl Certificates {
-    /// The certificates of the cluster in `cluster`, which need not exist.
+    /// Returns a handle to the certificates under the deployment directory `cluster`. The files need not exist yet.
     pub(crate) fn of(cluster: &Path) -> Certificates {
         Certificates { dir: cluster.join(DIR) }
     }
@@ -64,7 +65,9 @@ impl Certificates {
         &self.dir
     }
 
-    /// Requires: the directory does not exist.
+    /// Generates the private keys and certificates.
+    ///
+    /// Requires: the `tls` directory does not exist.
     pub(crate) fn create(&self) -> Result<(), Error> {
         fs::create_dir(&self.dir).map_err(|error| Error::file("create", &self.dir, error))?;
         for name in [CA_KEY, NODE_KEY] {
@@ -91,7 +94,7 @@ impl Certificates {
         let context = TlsContext::load(&options, true).map_err(|error| Error::Usage(error.to_string()))?;
         let now = OffsetDateTime::from(clock::now()).unix_timestamp();
         let days_left = |expires: i64| (expires - now) / Duration::DAY.whole_seconds();
-        // The certificate of the nodes must not be valid for longer than the one that has signed it.
+        // Renew the CA certificate early enough that a new node certificate never outlives it.
         if context.trusted_certificate.is_none_or(|ca| days_left(ca.expires) < NODE_DAYS + RENEW_DAYS) {
             self.sign_ca()?;
         }
@@ -148,7 +151,7 @@ fn node_params() -> Result<CertificateParams, rcgen::Error> {
     let mut params = params("Balas cluster node", NODE_DAYS);
     params.subject_alt_names = CertificateParams::new(names)?.subject_alt_names;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    // Nodes are also clients of each other.
+    // Allow client authentication too, because nodes connect to each other.
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.use_authority_key_identifier_extension = true;
@@ -160,7 +163,7 @@ fn params(name: &str, days: i64) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    // A virtual machine's clock may be behind.
+    // Backdate the certificate, because a virtual machine's clock may be behind.
     params.not_before = now - Duration::HOUR;
     params.not_after = now + Duration::days(days);
     // Certificates from one issuer must have distinct serial numbers.

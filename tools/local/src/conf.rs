@@ -6,8 +6,8 @@ use crate::options::{NodeCounts, Options, StartCommand, Topology};
 /// The name under which Sentinels monitor the master.
 pub const MASTER_NAME: &str = "mymaster";
 
-/// The default settings of a cluster. They are those of `configs/developers`, without the settings that differ between
-/// nodes, and without `shutdown-on-sigterm failover`, which Redis does not accept.
+/// The default cluster settings. They match `configs/developers`, minus the per-node settings and `shutdown-on-sigterm
+/// failover`, which Redis does not accept.
 const DEVELOPERS: &str = "\
 bind 127.0.0.1
 protected-mode yes
@@ -26,8 +26,7 @@ save 300 10
 save 60 10000
 ";
 
-/// The default settings of a master and its replicas. They are those of `configs/sentinel/master.conf` without the
-/// port.
+/// The default settings for a master and its replicas. They match `configs/sentinel/master.conf`, minus the port.
 const MONITORED: &str = "\
 bind 127.0.0.1
 protected-mode yes
@@ -47,12 +46,13 @@ repl-backlog-size 64mb
 replica-priority 100
 ";
 
-/// The settings of a Sentinel for its master. They are those of `configs/sentinel/sentinel.conf`.
+/// A Sentinel's per-master settings. They match `configs/sentinel/sentinel.conf`.
 const SENTINEL_OPTIONS: [(&str, &str); 3] =
     [("down-after-milliseconds", "5000"), ("failover-timeout", "30000"), ("parallel-syncs", "1")];
 
-/// The default settings for `control`. A killed node keeps its keys, but neither writes nor FLUSHALL wait for the disk.
-/// Pings are frequent, because nodes learn from them that a replaced master has become a replica.
+/// The default settings for `balas cluster control`. The AOF lets a killed node keep its keys, while fsync and RDB
+/// saves are off so that neither writes nor FLUSHALL wait for the disk. Frequent pings let nodes learn quickly that a
+/// former master has become a replica.
 const CONTROLLED: &str = "\
 appendonly yes
 appendfsync no

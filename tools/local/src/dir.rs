@@ -1,5 +1,5 @@
-//! The directory of a local deployment: a cluster, or a master with replicas and Sentinels. It contains a directory for each
-//! node, whose name is the node's port.
+//! The directory of a local deployment: a cluster, or a master with replicas and Sentinels. Each node has a
+//! subdirectory named after its port.
 //!
 //! ```text
 //!  DIR/7000/redis.conf   written by `up`, and later only by CONFIG REWRITE. `sentinel.conf` for a Sentinel
@@ -32,7 +32,7 @@ pub(crate) const LOG_FILE: &str = "node.log";
 pub(crate) const OUTPUT_FILE: &str = "output.log";
 const RECORD_FILE: &str = "created-with";
 
-/// What `up` has created in a directory.
+/// The kind of deployment that `up` created in a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deployment {
     /// A cluster, or the single server of `cluster up --standalone`.
@@ -157,7 +157,7 @@ impl NodeDir {
         self.setting("http-port")?.parse().ok()
     }
 
-    /// Returns the files that a client needs for TLS, each with the name of its option.
+    /// Returns the TLS files that a client needs, as pairs of command-line option name and path.
     pub fn files_for_clients(&self) -> Vec<(&'static str, String)> {
         let TlsOptions { cert_file, key_file, ca_file, ca_dir, .. } = self.client_files();
         let mut files = vec![("cacert", ca_file), ("cacertdir", ca_dir)];
@@ -202,7 +202,7 @@ pub struct NewNode {
 /// count on its first line, followed by one directive per line.
 pub struct CreationRecord {
     pub masters: u16,
-    /// The directives of the user.
+    /// The directives that the user supplied.
     pub settings: Vec<String>,
 }
 
@@ -210,15 +210,15 @@ pub struct CreationRecord {
 pub struct DeploymentDir {
     /// The absolute path, without symbolic links.
     pub path: PathBuf,
-    /// The nodes in the order of their roles and ports.
+    /// The nodes, sorted by role and then by port.
     pub nodes: Vec<NodeDir>,
-    /// The directories that this process has created. They are removed if `up` fails.
+    /// The files and directories that this process created. They are removed if `up` fails.
     created: Vec<PathBuf>,
 }
 
 impl DeploymentDir {
-    /// Returns the deployment in `path`, or `None` if there is no directory of a node. A deployment of the other kind is
-    /// an error.
+    /// Returns the deployment in `path`, or `None` if there are no node directories. Fails if the deployment is not of
+    /// the `wanted` kind.
     pub fn find(path: &Path, wanted: Deployment) -> Result<Option<DeploymentDir>, Error> {
         let path = match path.canonicalize() {
             Ok(path) => path,
@@ -285,7 +285,7 @@ impl DeploymentDir {
         })
     }
 
-    /// Creates the directories and configuration files of new nodes. After an error, removes them again.
+    /// Creates the directories and configuration files for new nodes. On error, removes everything it created.
     pub fn create(
         path: &Path,
         nodes: &[NewNode],
@@ -339,12 +339,12 @@ impl DeploymentDir {
         let certificates = has_certificates.then(|| Certificates::of(&self.path).path().to_owned());
         let nodes = self.nodes.iter().map(|node| node.path.clone());
         nodes.chain(certificates).chain([self.path.join(RECORD_FILE)]).try_for_each(|path| remove(&path))?;
-        // This fails if the user has files there.
+        // Ignore errors: the directory stays if it still contains the user's own files.
         let _ = fs::remove_dir(&self.path);
         Ok(())
     }
 
-    /// Copies the logs and the configuration files to a new temporary directory, and returns that.
+    /// Copies the logs and configuration files to a new temporary directory, and returns its path.
     pub fn keep_logs(&self) -> io::Result<PathBuf> {
         let private = fs::Permissions::from_mode(0o700);
         let kept = tempfile::Builder::new().prefix("balas-logs-").permissions(private).tempdir()?;
@@ -361,7 +361,7 @@ impl DeploymentDir {
         Ok(kept.keep())
     }
 
-    /// Removes the directories that this process has created.
+    /// Removes the files and directories that this process created.
     pub fn remove_created(&mut self) {
         for path in self.created.drain(..).rev() {
             let is_inside = path != self.path;
@@ -396,7 +396,7 @@ impl DeploymentDir {
         tls.map(Some).map_err(|error| Error::Usage(error.to_string()))
     }
 
-    /// Returns the command with which the user connects to a node.
+    /// Returns a shell command that the user can run to connect to `node`.
     pub fn cli_command(&self, node: &NodeDir, auth: &Auth) -> String {
         if node.role != Role::Sentinel && (self.password().is_some() || self.has_mapped_ports()) {
             return format!("{} cli --dir {}", program(), shell_word(&self.path.to_string_lossy()));
@@ -421,7 +421,7 @@ impl DeploymentDir {
         format!("{scheme}://{}{}", login.unwrap_or_default(), node.address())
     }
 
-    /// Returns the login of the user `default`.
+    /// Returns the credentials and TLS settings for connecting as the `default` user.
     pub fn auth(&self) -> Result<Auth, Error> {
         let password = self.password().map(|password| bytes_of(&password).into_owned());
         Ok(Auth {
@@ -431,7 +431,7 @@ impl DeploymentDir {
         })
     }
 
-    /// Whether clients are redirected to other ports than the nodes listen on, as after `cluster announce`.
+    /// Whether the ports announced to clients override the listening ports, for example after `cluster announce`.
     pub fn has_mapped_ports(&self) -> bool {
         let directives = self.nodes[0].directives();
         let names = ["cluster-announce-client-port", "cluster-announce-client-tls-port"];

@@ -8,7 +8,7 @@ use survey::Error;
 
 #[derive(Clone)]
 pub(crate) struct Directive {
-    /// In lower case, and never an alias.
+    /// The canonical lowercase name, with aliases resolved.
     pub name: String,
     pub args: Vec<String>,
     /// Where the user specified the directive, or `None` if the tool added it.
@@ -70,7 +70,7 @@ impl Directives {
         directives
     }
 
-    /// Reads a file and then the lines that options have given, and checks the values.
+    /// Reads the user's config file, followed by the directives from command-line options, and validates the values.
     pub(crate) fn of_user(file: Option<&Path>, options: &[(&str, String)]) -> Result<Directives, Error> {
         let mut directives = Directives::default();
         if let Some(file) = file {
@@ -80,7 +80,7 @@ impl Directives {
             directives.read_lines(&bytes_of(line), option, Origin::Arguments).map_err(explain)?;
         }
         let mut values = Values::default();
-        // No node runs in `dir`, so it need not exist.
+        // Skip validating the `dir` directive: each node gets its own directory, so the configured one need not exist.
         for Directive { name, args, source } in directives.list.iter().filter(|line| line.name != "dir") {
             if let (Some(row), Some((place, _))) = (row_of(name), source)
                 && let Err(reason) = values.apply_line(row, args, true)
@@ -98,7 +98,7 @@ impl Directives {
         self.list.iter().rfind(|directive| directive.name == name)
     }
 
-    /// Returns the arguments of the last line with this name, unless they are empty.
+    /// Returns the space-joined arguments of the last `name` directive, or `None` if it is missing or empty.
     pub(crate) fn value(&self, name: &str) -> Option<String> {
         Some(self.last(name)?.args.join(" ")).filter(|value| !value.is_empty())
     }
@@ -153,7 +153,7 @@ impl Directive {
     }
 }
 
-/// Names a file and a line, or an option.
+/// Describes where a directive came from: a file and line number, or a command-line option.
 pub(crate) fn describe(place: &Location) -> String {
     match place {
         Location::Line { source, number, .. } if !source.starts_with("--") => {

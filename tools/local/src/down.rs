@@ -14,7 +14,8 @@ use survey::{Error, Interrupt};
 
 const KILL_TIMEOUT_MS: u64 = 10_000;
 
-/// Stops all nodes of a directory. They save their data first, if their settings say so. `removes` deletes their files.
+/// Stops all nodes in `dir`. Each node saves its data first if configured to. If `removes` is true, also deletes the
+/// nodes' files.
 pub fn run(
     dir: &Path,
     deployment: Deployment,
@@ -98,18 +99,19 @@ fn resolved(path: &Path) -> PathBuf {
     path.ancestors().find_map(from).as_ref().unwrap_or(&path).components().collect()
 }
 
-/// Returns the port and PID of each node whose directory under `dir` has been deleted. A node's output file
-/// distinguishes it from a shell running in that directory.
+/// Returns the port and PID of each running node whose directory under `dir` has been deleted. Nodes are recognized by
+/// their output file, so that a shell in the same directory is not mistaken for a node.
 pub(crate) fn orphans(dir: &Path) -> Vec<(u16, Pid)> {
     let found = in_deleted_directories(&resolved(dir), OUTPUT_FILE);
     found.into_iter().filter_map(|(name, pid)| Some((name.parse().ok()?, pid))).collect()
 }
 
-/// Kills the [`orphans`], and returns their number. They refuse SIGTERM, because they cannot save their data.
+/// Kills the [`orphans`] and returns how many there were. Uses SIGKILL, because a node that cannot save its data
+/// refuses to exit on SIGTERM.
 pub(crate) fn kill_orphans(dir: &Path) -> Result<usize, Error> {
     let orphans = orphans(dir);
     for &(_, pid) in &orphans {
-        // This fails only if the node has ended in the meantime.
+        // Ignore errors: this fails only if the node has already exited.
         let _ = kill(pid, Signal::SIGKILL);
     }
     let runs = |pid| is_zombie(pid) == Some(false);

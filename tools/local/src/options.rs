@@ -31,7 +31,7 @@ impl Topology {
         }
     }
 
-    /// Returns the role of the nodes with data.
+    /// Returns the role of this topology's data nodes (all nodes except Sentinels).
     pub fn role(self) -> Role {
         match self {
             Topology::Server => Role::Standalone,
@@ -66,7 +66,7 @@ pub struct Options {
     pub port: Option<u16>,
     pub sentinel_port: Option<u16>,
     pub config: Option<PathBuf>,
-    /// Lines of a configuration file.
+    /// Extra directives, each written as a config file line.
     pub set: Vec<String>,
     pub data: Vec<PathBuf>,
     pub bind: Option<IpAddr>,

@@ -7,10 +7,11 @@ use std::os::fd::OwnedFd;
 use survey::Error;
 use survey::table::plural;
 
-/// The ports to choose from. They do not overlap with their bus ports, and both are below Linux's ephemeral range.
+/// The client ports to choose from. This range does not overlap the corresponding bus port range, and both lie below
+/// Linux's ephemeral ports.
 const CANDIDATES: Range<u16> = 10_000..20_000;
 
-/// Free ports that no other `balas cluster run` chooses while this value exists.
+/// A reservation of free ports. No other `balas cluster run` picks them until this value is dropped.
 #[derive(Default)]
 pub struct ReservedPorts {
     /// One advisory lock per port. The test suite (`tests/src/ports.rs`) uses the same locks.

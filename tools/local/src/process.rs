@@ -1,4 +1,4 @@
-//! Starts and stops the processes of nodes.
+//! Starts and stops node processes.
 
 use crate::dir::{NodeDir, Role};
 use client::{Auth, Client, ClientError};
@@ -20,13 +20,13 @@ pub use platform::tools::is_paused;
 /// The maximum time from the start of a node to its first reply, not including the time to load its data.
 const START_TIMEOUT_MS: u64 = 30_000;
 
-/// The maximum time for a node to save its data and stop. Then it is killed.
+/// How long a node may take to save its data and exit before it is killed.
 const STOP_TIMEOUT_MS: u64 = 60_000;
 
-/// The log line of a node that could not stop after SIGTERM.
+/// The message that a node logs when it fails to shut down after SIGTERM.
 const SHUTDOWN_ERROR: &str = "Errors trying to shut down the server";
 
-/// The maximum number of lines of a node's output in an error.
+/// The maximum number of lines of node output to quote in an error message.
 const OUTPUT_LINES_MAX: usize = 15;
 
 /// The command that starts a node: `balas server <conf> …` or `balas sentinel <conf> …` with this binary, or
@@ -34,9 +34,9 @@ const OUTPUT_LINES_MAX: usize = 15;
 pub struct Launcher {
     program: PathBuf,
     role: Option<&'static str>,
-    /// This binary, if nodes are started through [`exec_tied_to`].
+    /// The path of the current executable, set only if nodes are started through [`exec_tied_to`].
     tie: Option<PathBuf>,
-    /// A test can advance the time of the nodes.
+    /// Whether tests can advance the nodes' clocks.
     pub(crate) has_test_clock: bool,
 }
 
@@ -44,7 +44,7 @@ pub struct Launcher {
 pub struct SpawnedNode {
     pub node: NodeDir,
     child: Child,
-    /// The size of the node's log before the start.
+    /// The size of the node's log in bytes, just before the process was spawned.
     log_start: u64,
 }
 
@@ -111,7 +111,7 @@ impl Launcher {
             .process_group(0)
             .spawn()
             .map_err(|error| Error::file("start", &self.program, error))?;
-        // Some servers write this file themselves, but only when they are ready.
+        // Write the PID file now, because servers that write it themselves do so only once they are ready.
         fs::write(node.pid_path(), format!("{}\n", child.id()))
             .map_err(|error| Error::file("write", node.pid_path(), error))
             .map(|()| SpawnedNode { node: node.clone(), child, log_start })
@@ -122,13 +122,13 @@ pub fn this_program() -> Result<PathBuf, Error> {
     std::env::current_exe().map_err(|error| Error::file("find", "this program", error))
 }
 
-/// Replaces this process with `command`, which is killed when the process `parent` ends. Returns only after an error.
+/// Replaces this process with `command`, arranging for it to be killed when `parent` exits. Returns only on error.
 pub fn exec_tied_to(parent: i32, command: &[OsString]) -> Error {
     let (program, args) = command.split_first().expect("the command is required");
     if let Err(error) = die_with_parent() {
         return Error::file("start", program, error.into());
     }
-    // No signal comes if the parent has ended already.
+    // Check that the parent is still alive. If it has already exited, the parent-death signal will never arrive.
     if Pid::parent().as_raw() != parent {
         return Error::Usage(format!("process {parent} is not the parent"));
     }
@@ -136,7 +136,7 @@ pub fn exec_tied_to(parent: i32, command: &[OsString]) -> Error {
 }
 
 impl SpawnedNode {
-    /// Waits until the node replies to PING. The time to load its data is not limited.
+    /// Waits until the node replies to PING. There is no timeout while the node is loading its data.
     pub fn wait_ready(&mut self, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
         let address = self.node.address();
         let start = Stopwatch::start();
@@ -160,18 +160,18 @@ impl SpawnedNode {
         }
     }
 
-    /// Whether the process still runs. If it has ended, this also removes the zombie process.
+    /// Whether the process is still running. Reaps it if it has exited.
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Kills the process, and waits until it has ended.
+    /// Kills the process and waits for it to exit.
     pub fn kill(&mut self) {
-        // This fails only if it has ended already.
+        // Ignore errors: this fails only if the process has already exited.
         let _ = self.child.kill().and_then(|()| self.child.wait());
     }
 
-    /// Returns the last lines of the process' output and log since its start.
+    /// Returns the last lines that the process has written to its output file and log.
     fn output(&self) -> String {
         let output = read_from(&self.node.output_path(), 0);
         let log = read_from(&self.node.log_path(), self.log_start);
@@ -191,10 +191,10 @@ pub fn read_from(path: &Path, offset: u64) -> String {
     read.map_or(String::new(), |_| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Returns the process ID of a node, if it runs.
+/// Returns a node's PID, or `None` if the node is not running.
 ///
-/// After a crash, the PID file remains, and another process can get the same ID. So the ID is valid only if the working
-/// directory of the process is the node's directory.
+/// A crash leaves a stale PID file, and the PID may be reused. The PID is therefore trusted only if that process has
+/// the node's directory as its working directory.
 pub fn pid_of(node: &NodeDir) -> Option<Pid> {
     let pid: i32 = fs::read_to_string(node.pid_path()).ok()?.trim().parse().ok()?;
     // Zero and negative PIDs would refer to process groups.
@@ -216,7 +216,7 @@ pub fn signal(node: &NodeDir, signal: Signal) -> Result<(), Error> {
 /// Sends SIGTERM to all nodes and waits until they have stopped. Kills them if the user interrupts the command again,
 /// or after a timeout. Returns the number of nodes that were running.
 ///
-/// Sentinels are stopped before the other nodes, because they would replace a stopped master.
+/// Sentinels are stopped first, so that stopping the master does not trigger a failover.
 pub fn stop_all(nodes: &[NodeDir], interrupt: &Interrupt) -> Result<usize, Error> {
     let (sentinels, servers): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| node.role == Role::Sentinel);
     Ok(stop_together(&sentinels, interrupt)? + stop_together(&servers, interrupt)?)
@@ -241,11 +241,11 @@ fn stop_together(nodes: &[&NodeDir], interrupt: &Interrupt) -> Result<usize, Err
     });
     for node in stopping.iter().filter(|node| !node.has_stopped()) {
         print_error!("balas: the node on port {} has not stopped: killing it", node.dir.port);
-        // This fails only if the node has stopped in the meantime.
+        // Ignore errors: this fails only if the node has already exited.
         let _ = send_signal(node.pid, Signal::SIGKILL);
     }
     for node in &stopping {
-        // Most servers have already removed this file.
+        // Ignore errors: most servers remove their own PID file.
         let _ = fs::remove_file(node.dir.pid_path());
     }
     match waited {
@@ -258,7 +258,7 @@ fn stop_together(nodes: &[&NodeDir], interrupt: &Interrupt) -> Result<usize, Err
 struct StoppingNode<'a> {
     dir: &'a NodeDir,
     pid: Pid,
-    /// The size of the node's log before the last SIGTERM.
+    /// The size of the node's log in bytes, just before the last SIGTERM.
     log_start: u64,
 }
 
@@ -294,7 +294,7 @@ pub fn log_len(node: &NodeDir) -> u64 {
     fs::metadata(node.log_path()).map_or(0, |log| log.len())
 }
 
-/// Returns an error if another process listens on a node's port or its bus port. `ports` has them in that order.
+/// Fails if any of a node's ports is in use. `ports` holds the client port, followed by the bus port if there is one.
 pub(crate) fn check_ports_free(role: Role, ports: &[u16]) -> Result<(), Error> {
     let Some(&port) = ports.iter().find(|&&port| !is_port_free(port)) else { return Ok(()) };
     let option = if role == Role::Sentinel { "--sentinel-port" } else { "--port" };

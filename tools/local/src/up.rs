@@ -1,4 +1,4 @@
-//! Starts the nodes of a directory, for `up`, `run` and `control`.
+//! Starts the nodes in a deployment directory, for the `up`, `run` and `control` commands.
 //!
 //! After an error, a new deployment is stopped and removed, except for its logs. The nodes of an existing one keep running,
 //! so that the user can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
@@ -22,7 +22,7 @@ use survey::clock::pause;
 use survey::table::{self, plural};
 use survey::{Error, Interrupt};
 
-/// The time between two updates of the printed state.
+/// The interval between updates of the status line.
 const WATCH_PERIOD_MS: u64 = 1000;
 
 /// A deployment in a directory, with the nodes that this process has started.
@@ -111,7 +111,8 @@ impl<'a> LocalDeployment<'a> {
                 if let Err(error) = process::stop_all(&nodes, self.interrupt) {
                     print_error!("balas: {error}");
                 }
-                // Stopping by PID file misses a node that is in the middle of writing that file.
+                // Also kill the children directly, because `stop_all` misses a node that is in the middle of writing
+                // its PID file.
                 self.started.iter_mut().for_each(SpawnedNode::kill);
             } else {
                 let subject = self.words.subject;
@@ -176,7 +177,7 @@ impl<'a> LocalDeployment<'a> {
         let program = process::this_program()?;
         let mut restore = Command::new(&program);
         restore.args(["restore", "--replace", "--yes", "--dir"]).arg(&self.dir.path).arg("--").args(files);
-        // These credentials are meant for a different deployment.
+        // Do not pass these credentials on: they are meant for a different deployment.
         restore.env_remove("BALASCLI_USER").env_remove("BALASCLI_SENTINEL_AUTH");
         let output = restore.output().map_err(|error| Error::file("start", program, error))?;
         self.interrupt.check()?;
@@ -191,7 +192,7 @@ impl<'a> LocalDeployment<'a> {
         down_command(self.words.tool, &self.dir.path)
     }
 
-    /// Starts the nodes of a role that do not run, and waits until they reply.
+    /// Starts all stopped nodes with this role, and waits until they reply.
     pub fn start_stopped(&mut self, role: Role) -> Result<(), Error> {
         let stopped: Vec<_> =
             self.dir.with_role(role).filter(|node| process::pid_of(node).is_none()).cloned().collect();
@@ -208,10 +209,10 @@ impl<'a> LocalDeployment<'a> {
         self.started[first..].iter_mut().try_for_each(|node| node.wait_ready(&self.auth, self.interrupt))
     }
 
-    /// Kills the selected nodes. Waits for those that this process has started, so that their ports are free.
+    /// Kills the selected nodes. Waits for our own child processes to exit, so that their ports are free on return.
     pub fn kill(&mut self, is_selected: impl Fn(&NodeDir) -> bool) {
         for node in self.dir.nodes.iter().filter(|node| is_selected(node)) {
-            // This fails if the node does not run.
+            // Ignore errors: the node may not be running.
             let _ = process::kill(node);
         }
         self.started
@@ -225,8 +226,11 @@ impl<'a> LocalDeployment<'a> {
         }
     }
 
-    /// Unless `detaches` is set, prints the state until interrupted, then stops all nodes. `state` receives connections
-    /// to the reachable nodes. A terminal shows one updating line; otherwise each change gets a new line.
+    /// Prints the deployment's status until interrupted, then stops all nodes. If `detaches` is set, returns
+    /// immediately and leaves them running.
+    ///
+    /// `state` builds the status text from connections to the reachable nodes. On a terminal, one line is updated in
+    /// place; otherwise each change gets a new line.
     pub fn keep_running(
         &mut self,
         detaches: bool,
@@ -270,7 +274,8 @@ impl<'a> LocalDeployment<'a> {
         Ok(())
     }
 
-    /// Returns connections to the nodes that answer, and the load of the masters.
+    /// Returns connections to the reachable nodes, and a summary of the masters' key count, memory usage and command
+    /// rate.
     fn ask_nodes(&self) -> (Vec<(Role, Client)>, String) {
         let mut clients = Vec::new();
         let mut infos = Vec::new();

@@ -1,13 +1,13 @@
 //! Moves slots with CLUSTER MIGRATESLOTS: one migration per pair of nodes, with several running concurrently.
 //!
-//! The nodes do the work, and leave nothing to repair if it fails. This module starts the migrations, and finds out how
-//! each has ended:
+//! The nodes do the work themselves, and a failed migration leaves nothing to repair. This module starts the migrations
+//! and determines the outcome of each:
 //!
 //! | state after the source ends the migration | outcome |
 //! |---|---|
 //! | the target owns the slots | they have moved |
 //! | a node is gone, or has been replaced | an error after which [`super::job`] tries again |
-//! | the target has not accepted the source, or its commands | the slots move key by key, with the user's login |
+//! | the target rejected the source's connection or commands | the slots move key by key, with the user's credentials |
 //! | anything else | [`Error::Migration`] |
 
 use crate::cluster::{Cluster, Member};
@@ -27,7 +27,7 @@ const PAUSE_DIVISOR: u64 = 25;
 const PAUSE_MS: (u64, u64) = (2, 100);
 /// The interval between progress checks.
 const PROGRESS_MS: u64 = 250;
-/// The time for a target to notice that its source has ended a migration.
+/// How long to wait for the target to notice that the source has ended a migration.
 const TARGET_TIMEOUT_MS: u64 = 5000;
 const MSETEX_WARNING: &str = "clients use MSETEX, which Valkey 9.1.0 does not forward to the target. It does not redirect MSETEX either, so \
     clients must refresh their slot maps themselves";
@@ -60,14 +60,15 @@ pub(crate) fn is_available(
     Ok(true)
 }
 
-/// Whether the source is a Valkey server that has run MSETEX, which Valkey 9.1.0 treats as having no slot.
+/// Whether the source is a Valkey server that has run MSETEX. Valkey 9.1.0 treats that command as having no slot, so it
+/// does not forward those writes to the target.
 fn loses_msetex(source: &mut Member) -> Result<bool, Error> {
     let info = Info::parse(&source.request(&["INFO", "server", "commandstats"])?.text());
     Ok(!info.is_balas() && !info.text("cmdstat_msetex").is_empty())
 }
 
-/// Detects a Valkey 9.1 bug: with several databases, an atomic migration makes it and its replicas lose writes, even to
-/// slots that are not moving.
+/// Whether this move could trigger a Valkey 9.1 bug: when several databases are in use, an atomic migration makes the
+/// Valkey node and its replicas lose writes, even to slots that are not moving.
 fn has_valkey_and_databases(cluster: &mut Cluster, step: &Move) -> Result<bool, Error> {
     let mut has_valkey = false;
     let mut has_databases = false;
@@ -86,8 +87,9 @@ fn key_by_key(cluster: &Cluster, step: &Move, reason: &str) -> Event<'static> {
     ))
 }
 
-/// Carries out the moves, and returns those that must be done key by key. After an error, no further migration begins.
-/// The first signal cancels the migrations and waits for their end, and the second one does not wait.
+/// Runs the moves atomically, and returns any that must be done key by key instead. No new migration starts after an
+/// error. The first interrupt signal cancels the running migrations and waits for them to end; a second one stops
+/// waiting.
 pub(crate) fn run(
     cluster: &mut Cluster,
     mut waiting: Vec<Move>,
@@ -203,7 +205,8 @@ fn begin(
     Ok(Ok(AcceptedMigration { name: name.unwrap_or_default(), denials }))
 }
 
-/// Waits until the target knows the owner of the slots, and no earlier migration has any of them.
+/// Waits until the target sees the source as the owner of `slots`, and no running migration involves any of those
+/// slots.
 fn wait_ready(
     source: &mut Member,
     target: &mut Member,
@@ -253,7 +256,8 @@ fn denials(member: &mut Member) -> Result<u64, Error> {
     Ok(counters.into_iter().filter_map(|name| info.number(name)).fold(0, u64::saturating_add))
 }
 
-/// Lists the source's migrations. A source that gave away its last slot may be loading as a replica, and then has none.
+/// Lists the source's migrations. Treats LOADING and MASTERDOWN as an empty list, because a source that gave away its
+/// last slot may now be a syncing replica.
 fn migrations_of_source(source: &mut Member) -> Result<Vec<Entry>, Error> {
     match source.migrations() {
         Err(Error::Node(error)) if matches!(error.cause.code(), "LOADING" | "MASTERDOWN") => Ok(Vec::new()),
@@ -292,8 +296,8 @@ impl Migration {
         }
     }
 
-    /// Polls the migration. On an error, including one that another migration hit on the same node, tries to cancel it
-    /// and returns `None`.
+    /// Polls the migration. If polling fails, or another migration has lost the connection to either node, tries to
+    /// cancel this migration and returns `None`.
     fn poll_unless_lost(
         &mut self,
         cluster: &mut Cluster,
@@ -337,7 +341,7 @@ impl Migration {
         if now_ms >= self.progress_due_ms {
             match self.sent_keys(source, target) {
                 Ok(keys) => self.report_keys(keys, mover.observer),
-                // The next poll will show whether this error matters.
+                // Ignore an error reply: the next poll will detect any real failure.
                 Err(error) if error.is_reply() => {}
                 Err(error) => return Err(error),
             }
@@ -363,8 +367,8 @@ impl Migration {
         Ok(())
     }
 
-    /// Returns the number of keys sent. Fails if the cluster considers the target lost, because the source could wait a
-    /// minute for it.
+    /// Returns the number of keys sent so far. Fails early if the target has failed, been forgotten or become a
+    /// replica, because the source could take a minute to time out.
     fn sent_keys(&self, source: &mut Member, target: &mut Member) -> Result<u64, Error> {
         source.refresh()?;
         require_master(source, target)?;
@@ -376,7 +380,7 @@ impl Migration {
                 return Ok(own.map_or(0, |line| line.keys));
             }
         }
-        // Valkey shows the keys that it imports only in COUNTKEYSINSLOT.
+        // Fall back to COUNTKEYSINSLOT, the only place where Valkey reports keys that are being imported.
         let counts = keys::count_in_databases(target, &keys::databases(source)?, &self.step.slots)?;
         Ok(counts.into_iter().fold(0, u64::saturating_add))
     }
@@ -459,8 +463,8 @@ impl Migration {
                 (from.clone(), "it was canceled by CLUSTER CANCELSLOTMIGRATIONS".to_owned())
             }
             None => return Ok(Outcome::Refused(export.message)),
-            // Never fall back after OOM: the denials may be from other clients, and MIGRATE would make a full target
-            // evict keys.
+            // Fall back to MIGRATE if the target's ACL denial count has risen, but never after OOM: the denials may be
+            // from other clients, and MIGRATE would make a full target evict keys.
             Some(import) if !import.message.contains("OOM") && denials(target)? > self.accepted.denials => {
                 return Ok(Outcome::Refused(format!("the ACL rules on {to} deny masteruser's commands")));
             }
@@ -474,7 +478,7 @@ impl Migration {
     }
 }
 
-/// Fails if `subject` has failed or is no master, according to itself or to `observer`.
+/// Fails if `subject` is no longer a master, or if `observer` has forgotten it or sees it as failed or as a replica.
 fn require_master(observer: &Member, subject: &Member) -> Result<(), Error> {
     let reason = match observer.view.by_id(&subject.node.id) {
         None => "has been forgotten",

@@ -18,8 +18,8 @@ use survey::clock::{Stopwatch, pause};
 use survey::{Error, Interrupt};
 
 const BATCH_SLOTS_MAX: usize = 128;
-/// The key limit per batch. Batches must be short, because multi-key commands can fail while their slot is open. A slot
-/// with more keys gets its own batch.
+/// The key limit per batch. Batches must finish quickly, because multi-key commands can fail while their slot is
+/// migrating. A slot that exceeds the limit gets its own batch.
 const BATCH_KEYS_MAX: u64 = 5000;
 /// How long to wait for a replica to learn of new slots. A replica that times out is not waited for again.
 const REPLICA_TIMEOUT_MS: u64 = 1000;
@@ -53,7 +53,7 @@ impl SlotMover<'_> {
             if !matches!(drained, Ok(()) | Err(Error::Conflict { .. })) {
                 return drained;
             }
-            // After a conflict, the slots that are empty still move.
+            // Hand over the slots that were fully drained, even if another slot had a key conflict.
             let left = keys_left(&mut cluster.members[source], batch, &target_id)?;
             let empty = batch.iter().zip(moved).zip(left).filter(|(_, left)| *left == 0);
             let (empty, moved): (Vec<u16>, Vec<u64>) = empty.map(|((&slot, keys), _)| (slot, keys)).unzip();
@@ -88,7 +88,8 @@ impl SlotMover<'_> {
         cluster.members[target].request(&["PING"])?;
         let member = &mut cluster.members[source];
         if let Err(error) = member.set_slots(slots, &["NODE", &id]) {
-            // A master that has lost its last slot becomes a replica, and refuses the command in one of several ways.
+            // Ignore the error if the source has become a replica, which happens when it loses its last slot. Check its
+            // role, because the error message varies.
             let is_replica = |member: &mut Member| member.client.info().is_ok_and(|info| !info.is_master());
             if !is_replica(member) && member.set_slots(slots, &["NODE", &id]).is_err() && !is_replica(member)
             {
@@ -97,7 +98,8 @@ impl SlotMover<'_> {
         }
         for other in cluster.masters().into_iter().filter(|&other| other != source && other != target) {
             let member = &mut cluster.members[other];
-            // Optional: this only saves clients a redirect, because the node also learns through gossip.
+            // Notifying the other masters is best effort. It only saves clients a redirect, because gossip also spreads
+            // the new owner.
             match member.refresh() {
                 Ok(()) if member.node.is_master() => {
                     let owners = member.view.owners();
@@ -145,7 +147,7 @@ fn keys_left(source: &mut Member, slots: &[u16], target_id: &str) -> Result<Vec<
     }
 }
 
-/// Waits until a node knows the owner of a slot. Returns false if that takes too long.
+/// Waits until `member` sees node `id` as the owner of `slot`. Returns false on a timeout or error.
 fn learns_of_owner(member: &mut Member, slot: u16, id: &str) -> bool {
     let watch = Stopwatch::start();
     while member.refresh().is_ok() && watch.elapsed_ms() < REPLICA_TIMEOUT_MS {

@@ -18,10 +18,10 @@ pub struct Member {
     pub node: Node,
     pub view: View,
     pub client: Client,
-    /// The directives that the plan will set on this new, empty master. Until then, they override its actual values
-    /// during planning.
+    /// The directives that the current operation plans to set on this node, if it is a new, empty master. Planning uses
+    /// these in place of the node's actual values.
     pub planned: BTreeMap<String, String>,
-    /// Further connections, among which [`Member::set_slots`] divides its commands.
+    /// Extra connections over which [`Member::set_slots`] spreads its commands.
     lanes: Vec<Client>,
 }
 
@@ -38,7 +38,7 @@ impl Member {
         Member::of(client)
     }
 
-    /// Connects to whichever node has the address. The caller compares the ID.
+    /// Connects to whichever node answers at `address`. The caller is responsible for checking the node ID.
     pub fn connect(address: &Address, auth: &Auth) -> Result<Member, Error> {
         Member::of(Client::discover(address, auth).map_err(|error| error.at(address))?)
     }
@@ -83,7 +83,7 @@ impl Member {
         reply.map(|reply| InSync::of(&Info::parse(&reply.text()))).unwrap_or_default()
     }
 
-    /// Whether the node or its shard is synchronous.
+    /// Whether the node or its shard uses synchronous replication.
     pub fn is_synchronous(&mut self) -> bool {
         match self.planned.get("replication-mode") {
             Some(mode) => mode == ReplicationMode::Sync.name(),
@@ -91,7 +91,7 @@ impl Member {
         }
     }
 
-    /// Returns a numeric directive. One that the user may not read counts as 0.
+    /// Returns the value of a numeric directive, or 0 if it cannot be read, for example because ACLs forbid it.
     pub fn setting(&mut self, name: &str) -> usize {
         if let Some(value) = self.planned.get(name) {
             return value.parse().unwrap_or(0);
@@ -100,7 +100,7 @@ impl Member {
         reply.and_then(|reply| Info::from_pairs(&reply).number(name)).unwrap_or(0) as usize
     }
 
-    /// Returns `min-replicas-to-write`, if it has an effect.
+    /// Returns `min-replicas-to-write`, or 0 if `min-replicas-max-lag` disables it.
     pub fn replicas_to_write(&mut self) -> usize {
         if self.setting("min-replicas-max-lag") > 0 { self.setting("min-replicas-to-write") } else { 0 }
     }
@@ -210,7 +210,7 @@ impl Member {
     }
 }
 
-/// Fails if an address leads to several nodes, like a load balancer. An unreachable address passes.
+/// Fails if an address leads to several nodes, as a load balancer does. An unreachable address is not an error.
 pub fn require_one_node(address: &Address, auth: &Auth) -> Result<(), Error> {
     if Client::is_load_balancer(address, auth).unwrap_or(false) {
         return Err(Error::refused(
@@ -233,7 +233,7 @@ fn own_line(view: &View, address: &Address) -> Result<Node, Error> {
     Ok(Node { address: address.clone(), ..node.clone() })
 }
 
-/// A node of the cluster that cannot be used.
+/// A known cluster node that could not be reached or queried.
 pub struct AbsentNode {
     /// The node's CLUSTER NODES entry, from whichever member reports the highest config epoch for it.
     pub node: Node,
@@ -247,7 +247,7 @@ impl AbsentNode {
 }
 
 pub struct Cluster {
-    /// The node that was asked first, and then the others in the order of its CLUSTER NODES.
+    /// The reachable nodes: first the seed, then the rest in the order of the seed's CLUSTER NODES.
     pub members: Vec<Member>,
     pub absent: Vec<AbsentNode>,
     pub auth: Auth,
@@ -284,7 +284,8 @@ impl Cluster {
                 let mut reached = reach(&node, &mut member_at);
                 if observer > 0 && reached.as_ref().is_ok_and(|member| !cluster.is_known_to(member)) {
                     if node.slots.is_empty() {
-                        // The observer has missed the removal of this node.
+                        // Skip this node: it has left the cluster, and the member that still lists it missed the
+                        // removal.
                         continue;
                     }
                     reached = Err(Error::not_ready(&node.address, "does not know this cluster"));
@@ -344,7 +345,7 @@ impl Cluster {
         }
     }
 
-    /// Connects again, beginning with the first node that answers and still has the same ID.
+    /// Reconnects to the cluster. The new seed is the first node that answers and still has the same ID.
     pub fn reload(&mut self) -> Result<(), Error> {
         let mut known = self.nodes().map(|node| reach(node, |address| Member::connect(address, &self.auth)));
         let first = known.next().expect("a cluster has its first member");
@@ -389,7 +390,7 @@ impl Cluster {
         (0..self.members.len()).filter(|&member| self.node(member).master.as_deref() == Some(id)).collect()
     }
 
-    /// Returns the master `id`, or the master that has replaced it.
+    /// Returns the member index of master `id`, or of the master that has replaced it.
     pub fn successor(&self, id: &str) -> Option<usize> {
         if let Some(member) = self.find(id) {
             return self.find_master(self.node(member).master.as_deref().unwrap_or(id));
@@ -398,7 +399,7 @@ impl Cluster {
         self.masters().into_iter().find(|&master| shard.contains(&self.node(master).id))
     }
 
-    /// Returns, for each slot, a master that claims it.
+    /// Returns, for each slot, the member index of a master that claims it.
     pub fn claims(&self) -> Vec<Option<usize>> {
         let mut claims = vec![None; protocol::SLOT_COUNT];
         for master in self.masters() {
@@ -411,7 +412,7 @@ impl Cluster {
         (0..).zip(self.claims()).filter(|(_, claim)| claim.is_none()).map(|(slot, _)| slot).collect()
     }
 
-    /// Returns the slots that are open on any member, in ascending order.
+    /// Returns the slots that are migrating or importing on any member, in ascending order.
     pub fn open_slots(&self) -> Vec<u16> {
         let open = self.members.iter().flat_map(|member| &member.node.open_slots).map(|open| open.slot);
         open.collect::<BTreeSet<u16>>().into_iter().collect()
@@ -422,8 +423,8 @@ impl Cluster {
         self.members[1..].iter().all(|member| member.view.owners() == owners)
     }
 
-    /// Returns a member's entry in another node's CLUSTER NODES. The address that we connected to, such as `localhost`,
-    /// may not work for other nodes.
+    /// Returns a member's entry as other nodes list it in CLUSTER NODES. Use this to get an address that other nodes
+    /// can reach, since we may have connected through one such as `localhost`.
     pub fn as_known(&self, member: usize) -> &Node {
         let node = self.node(member);
         self.lines_of(&node.id).find(|line| !line.is("myself") && !line.is("noaddr")).unwrap_or(node)
@@ -434,7 +435,7 @@ impl Cluster {
     }
 }
 
-/// Connects to a node at its IP address, or else at its host name.
+/// Connects to a node by IP address, falling back to its host name.
 fn reach(node: &Node, mut member_at: impl FnMut(&Address) -> Result<Member, Error>) -> Result<Member, Error> {
     if node.is("noaddr") {
         return Err(Error::Unhealthy(format!("the address of node {} is unknown", node.id)));

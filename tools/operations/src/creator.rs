@@ -1,4 +1,4 @@
-//! Makes a cluster of empty nodes.
+//! Creates a cluster from empty nodes.
 //!
 //! ```text
 //!  assign slots and epochs ──▶ MEET ──▶ wait until all nodes know each other ──▶ REPLICATE
@@ -31,16 +31,16 @@ pub fn enlist(members: &mut Vec<Member>, member: Member) -> Result<(), Error> {
     Ok(())
 }
 
-/// Gives the masters their slots, and each node a config epoch of its own, so that they need not resolve collisions.
+/// Assigns slots to the masters, and gives each node a distinct config epoch to avoid epoch collisions.
 pub fn assign(cluster: &mut Cluster, plan: &Plan) -> Result<(), Error> {
     for master in &plan.masters {
-        // Redis 6 has no ADDSLOTSRANGE.
+        // Use ADDSLOTS, because Redis 6 has no ADDSLOTSRANGE.
         let slots = master.slots.slots().map(|slot| slot.to_string());
         let command: Vec<String> = ["CLUSTER".into(), "ADDSLOTS".into()].into_iter().chain(slots).collect();
         cluster.members[master.node].request(&command)?;
     }
     for (epoch, member) in (1..).zip(&mut cluster.members) {
-        // The command fails if the node has an epoch from an earlier cluster, which does no harm.
+        // Ignore an error reply: it means that the node kept an epoch from an earlier cluster, which is harmless.
         if let Err(error) = member.request(&["CLUSTER", "SET-CONFIG-EPOCH", &format!("{epoch}")])
             && !error.is_reply()
         {
@@ -50,7 +50,8 @@ pub fn assign(cluster: &mut Cluster, plan: &Plan) -> Result<(), Error> {
     Ok(())
 }
 
-/// Connects the nodes, and gives the replicas their masters. `on_second` is called once per second of waiting.
+/// Introduces the nodes to each other, and attaches each replica to its master. Calls `on_second` once per second while
+/// waiting.
 pub fn join(
     cluster: &mut Cluster,
     plan: &Plan,

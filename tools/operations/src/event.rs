@@ -30,7 +30,7 @@ pub enum Event<'a> {
         key: &'a [u8],
         node: &'a Address,
     },
-    /// The operation continues when the cluster has recovered from this error.
+    /// The operation hit this error, and will resume once the cluster has recovered.
     Recovering(&'a Error),
 }
 

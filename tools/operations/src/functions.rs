@@ -42,7 +42,7 @@ pub(crate) fn copy_missing(
     Ok(())
 }
 
-/// Returns the code of each library by its name.
+/// Returns a node's function libraries as a map from name to source code.
 pub(crate) fn libraries(member: &mut Member) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
     match member.client.request(&["FUNCTION", "LIST", "WITHCODE"]) {
         // The node does not support functions.

@@ -9,7 +9,7 @@ use survey::{Error, InSync, InSyncStatus, Interrupt};
 /// How long to wait for a manual failover, which nodes abandon after 5 seconds.
 const FAILOVER_MS: u64 = 6000;
 
-/// Returns the reason why a handover could fail, or why the cluster could not do without one of its nodes.
+/// Returns the reason, if any, why it is currently unsafe to fail over or to take a node out of service.
 pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
     obstacle_without(cluster, None)
 }
@@ -61,8 +61,8 @@ fn ready(member: &mut Member, signature: &str) -> Result<Info, Error> {
     Err(Error::not_ready(&member.node.address, reason))
 }
 
-/// Describes a replica that is eligible for its master's in-sync set but has not joined it. `infos` has each member's
-/// INFO, or an empty one for a member to ignore.
+/// Describes a replica, if any, that is eligible for its master's in-sync set (the synchronous replicas) but has not
+/// joined it. `infos` holds each member's INFO; members with an empty entry are skipped.
 fn outsider(cluster: &Cluster, infos: &[Info]) -> Option<String> {
     if !cluster.masters().into_iter().all(|master| InSync::is_supported(&infos[master])) {
         return None;
@@ -79,7 +79,8 @@ fn outsider(cluster: &Cluster, infos: &[Info]) -> Option<String> {
     })
 }
 
-/// Makes a replica the master, and waits until all nodes know that. Its replicas may have no link to it yet.
+/// Promotes a replica, and waits until all nodes see it as the master. Its own replicas may not have connected yet when
+/// this returns.
 ///
 /// Requires: there is no [`obstacle`].
 pub fn promote(

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 use survey::clock::pause;
 
-/// The maximum number of consecutive failures. The retries must outlast the up to 5 s for which a restarted master
-/// rejects keys.
+/// The maximum number of consecutive failures. A restarted master rejects keys for up to 5 s, so the retries must span
+/// longer than that.
 const ATTEMPTS_MAX: u64 = 8;
 /// The delay before a retry, multiplied by the number of failures.
 const BACKOFF_MS: u64 = 250;
@@ -32,8 +32,8 @@ impl SlotAssignment {
     }
 }
 
-/// Runs `attempt` until it succeeds. After an error, waits until the cluster is steady. `attempt` gets the number of
-/// failures, which it resets when it makes progress.
+/// Runs `attempt` until it succeeds, fails permanently or runs out of retries. Waits for the cluster to stabilize
+/// before each retry. `attempt` receives the failure counter, and should reset it whenever it makes progress.
 pub fn persist(
     cluster: &mut Cluster,
     mover: &mut SlotMover<'_>,
@@ -94,7 +94,7 @@ pub fn reach(
     })
 }
 
-/// Repairs what a failed attempt has left.
+/// Repairs any of `slots` that a failed attempt left in an inconsistent state.
 fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Result<(), Error> {
     let mut options = mover.options;
     // A repair can move keys from the target back to the source, so `Replace` could overwrite the wrong copy.
@@ -120,7 +120,7 @@ fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Re
     steady::wait_until(cluster, steady::TIMEOUT_MS, mover.interrupt, steady::obstacle)
 }
 
-/// Moves the slots that their targets do not own.
+/// Moves each slot in `goals` that its target does not own yet.
 fn advance(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMover<'_>) -> Result<(), Error> {
     let claims = cluster.claims();
     let mut pairs: BTreeMap<(usize, usize), Vec<u16>> = BTreeMap::new();
@@ -150,7 +150,7 @@ fn advance(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMove
     move_all(mover, cluster, moves)
 }
 
-/// Moves slots atomically where both nodes can, and otherwise key by key.
+/// Moves slots atomically if both nodes support it, and key by key otherwise.
 fn move_all(mover: &mut SlotMover<'_>, cluster: &mut Cluster, moves: Vec<Move>) -> Result<(), Error> {
     for step in &moves {
         restarted::require_complete_members(cluster, &[step.source, step.target])?;

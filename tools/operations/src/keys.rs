@@ -1,7 +1,7 @@
-//! Moves the keys of open slots with MIGRATE.
+//! Moves the keys of open (migrating or importing) slots with MIGRATE.
 //!
-//! MIGRATE blocks a node and buffers all of its keys. Keys therefore move in rounds, which have a byte limit and are
-//! resized according to how long they take.
+//! MIGRATE blocks the source node and buffers every key in the command. Keys therefore move in rounds, which have a
+//! byte limit and are resized according to how long they take.
 
 use crate::cluster::{Cluster, Member};
 use crate::event::{Event, Observer};
@@ -14,7 +14,7 @@ const ROUND_KEYS_MIN: usize = 10;
 const ROUND_KEYS_MAX: usize = 2560;
 /// The byte limit per round. A larger key gets its own round.
 const ROUND_BYTES_MAX: u64 = 8 << 20;
-/// A round that takes longer halves the size of the next one.
+/// The target duration of a round. After a slower round the key limit is halved; otherwise it is doubled.
 const ROUND_MS: u64 = 20;
 /// How much longer than MIGRATE's own timeout to wait for its reply.
 const REPLY_MARGIN: Duration = Duration::from_secs(60);
@@ -24,9 +24,9 @@ const REPLY_MARGIN: Duration = Duration::from_secs(60);
 pub enum OnConflict {
     /// Fail unless the values are equal.
     Compare,
-    /// Keep the value of the node that sends the key.
+    /// Overwrite the target's value with the source's.
     Replace,
-    /// Keep the value of the slot's owner, which clients see.
+    /// Keep the value on the slot's owner, which is the value that clients see.
     KeepOwners,
 }
 
@@ -37,7 +37,7 @@ pub struct KeyOptions {
     /// The maximum number of keys in one MIGRATE.
     pub keys_per_command: usize,
     pub on_conflict: OnConflict,
-    /// Slots move key by key even between nodes that have atomic migration.
+    /// Whether to move slots key by key even if both nodes support atomic migration.
     pub is_forced: bool,
 }
 
@@ -52,7 +52,7 @@ impl Default for KeyOptions {
     }
 }
 
-/// Returns MIGRATE without its keys, which follow the word `KEYS`.
+/// Builds the start of a MIGRATE command. The caller appends any flags, `KEYS` and the key names.
 pub fn migrate_command(target: &Address, db: u32, timeout_ms: u64, auth: &Auth) -> Vec<Vec<u8>> {
     let port = target.port.to_string();
     let db = db.to_string();
@@ -118,7 +118,7 @@ pub fn count(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
     count_in_databases(member, &databases, slots)
 }
 
-/// Returns the number of keys in each slot, in some databases.
+/// Returns the number of keys in each slot, summed over `databases`.
 pub fn count_in_databases(member: &mut Member, databases: &[u32], slots: &[u16]) -> Result<Vec<u64>, Error> {
     let mut counts = vec![0u64; slots.len()];
     for &db in databases {
@@ -139,14 +139,14 @@ pub struct KeyMover {
     round_keys: usize,
 }
 
-/// The two nodes of a [`KeyMover`], and the database of the keys.
+/// The source and target of a [`KeyMover`], and the database being migrated.
 struct MigrationEndpoints<'a> {
     source: &'a mut Member,
     target: &'a mut Member,
     db: u32,
 }
 
-/// The keys of one MIGRATE, with the position of their slot in the list of slots.
+/// The keys for one MIGRATE command, paired with their slot's index in the list of slots being drained.
 type MigrateBatch = (usize, Vec<Vec<u8>>);
 
 impl KeyMover {
@@ -242,7 +242,7 @@ impl KeyMover {
         self.round_keys = size.clamp(ROUND_KEYS_MIN, ROUND_KEYS_MAX);
         for (keys, error) in groups.into_iter().zip(errors) {
             match error {
-                // The source prefixes the target's error with its own error code.
+                // Search the whole message, because the source wraps the target's BUSYKEY error in its own error.
                 Some(text) if text.contains("BUSYKEY") => self.resolve(sides, keys, observer)?,
                 Some(text) => return Err(sides.source.refusal(text)),
                 None => {}
@@ -305,7 +305,7 @@ fn fitting(source: &mut Member, keys: &[(usize, Vec<u8>)]) -> Result<usize, Erro
     let sizes = source.pipeline(keys.iter().map(|(_, key)| [&b"MEMORY"[..], b"USAGE", key]))?;
     let mut bytes = 0u64;
     let fits = |size: &&Value| {
-        // The size is unknown if MEMORY is denied or the key is gone.
+        // Assume a large default size if MEMORY USAGE is denied or the key no longer exists.
         let size = size.integer().map_or(ROUND_BYTES_MAX / ROUND_KEYS_MIN as u64, i64::unsigned_abs);
         bytes = bytes.saturating_add(size);
         bytes <= ROUND_BYTES_MAX
@@ -313,7 +313,7 @@ fn fitting(source: &mut Member, keys: &[(usize, Vec<u8>)]) -> Result<usize, Erro
     Ok(sizes.iter().take_while(fits).count().max(1))
 }
 
-/// Runs `ASKING` and `command key`, and returns the reply to the second.
+/// Sends ASKING followed by `command key`, and returns the reply to `command`.
 fn ask(member: &mut Member, command: &str, key: &[u8]) -> Result<Value, Error> {
     let replies = member.pipeline([&[&b"ASKING"[..]][..], &[command.as_bytes(), key]])?;
     Ok(replies.into_iter().next_back().unwrap_or(Value::Null))
@@ -339,13 +339,15 @@ fn differing(sides: &mut MigrationEndpoints<'_>, keys: &[Vec<u8>]) -> Result<Vec
     })
 }
 
-/// Compares values by digest, because equal sets and hashes can have different dumps. Few nodes allow DEBUG, however.
+/// Compares values by digest, because equal sets and hashes can have different dumps. Returns false if DEBUG is
+/// disabled, as it is on most nodes.
 fn have_same_digest(source: &mut Member, target: &mut Member, key: &[u8]) -> bool {
     let digest = |member: &mut Member| member.request(&[&b"DEBUG"[..], b"DIGEST-VALUE", key]).ok();
     digest(source).is_some_and(|ours| digest(target) == Some(ours))
 }
 
-/// Deletes from the source the keys that the target has. Returns the first error reply of the source.
+/// Deletes the source's copy of each key that also exists on the target. Returns the source's first error reply, if
+/// any.
 fn delete_duplicates(sides: &mut MigrationEndpoints<'_>, keys: &[Vec<u8>]) -> Result<Option<String>, Error> {
     let source = &mut *sides.source;
     in_database(sides.target, sides.db, |target| {

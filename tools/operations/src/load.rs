@@ -70,7 +70,7 @@ fn estimate_memory(master: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error
     let names = samples.iter().flat_map(Value::items).map(|key| key.bytes().unwrap_or_default());
     let mut sizes = master.request_all(names.map(|key| [&b"MEMORY"[..], b"USAGE", key]))?.into_iter();
     let estimate = |(count, sample): (u64, &Value)| {
-        // A key that is gone has no size.
+        // Skip keys deleted since sampling, for which MEMORY USAGE returns nil.
         let sizes: Vec<i64> =
             sizes.by_ref().take(sample.items().len()).filter_map(|size| size.integer()).collect();
         let mean = sizes.iter().map(|&size| size as f64).sum::<f64>() / sizes.len().max(1) as f64;
@@ -112,7 +112,7 @@ impl CpuMeter {
         Ok(CpuMeter { watch: Stopwatch::start(), micros: cpu_micros(cluster)? })
     }
 
-    /// Waits, and returns the nanoseconds that the commands of each slot have taken per second.
+    /// Waits for `wait_ms`, then returns each slot's CPU usage since the meter started, in nanoseconds per second.
     pub fn nanos_per_s(
         self,
         cluster: &mut Cluster,

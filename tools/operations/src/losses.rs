@@ -13,7 +13,7 @@ use survey::{Error, InSyncStatus};
 
 /// Slots whose keys may exist only on an unreachable node.
 pub struct SlotsAtRisk {
-    /// The position in [`Cluster::absent`].
+    /// The node's index in [`Cluster::absent`].
     pub absent: usize,
     pub slots: BTreeSet<u16>,
     pub reason: &'static str,
@@ -63,7 +63,7 @@ fn last_owned(cluster: &Cluster, id: &str) -> BTreeSet<u16> {
     slots
 }
 
-/// Returns the slots that migrate to an absent node which no master has replaced.
+/// Returns the slots being migrated to the unreachable node `id`. Empty if another master has replaced that node.
 fn migrating_to(cluster: &mut Cluster, id: &str) -> BTreeSet<u16> {
     let open = cluster.members.iter().flat_map(|member| &member.node.open_slots);
     let open = open.filter(|open| open.direction == Direction::Migrating && open.peer == id);
@@ -85,7 +85,7 @@ fn has_other_receiver(cluster: &mut Cluster, slots: &[u16]) -> bool {
     })
 }
 
-/// Returns what is lost if slots are repaired without the absent nodes.
+/// Returns the data that would be lost by repairing `slots` without the unreachable nodes.
 pub fn of_repair(cluster: &mut Cluster, slots: &[u16]) -> Vec<Loss> {
     let mut losses = Vec::new();
     for mut stake in stakes(cluster) {
@@ -124,7 +124,7 @@ pub fn require_no_copy(cluster: &mut Cluster) -> Result<(), Error> {
     Err(Error::not_ready(&cluster.node(replica).address, reason))
 }
 
-/// Returns what is lost if a member drops its dataset, because it is reset or gets another master.
+/// Returns the data that would be lost if a member dropped its dataset, as it does when reset or given a new master.
 pub fn of_dataset(cluster: &mut Cluster, member: usize) -> Result<Option<Loss>, Error> {
     let info = cluster.members[member].client.info()?;
     let node = cluster.node(member).clone();
@@ -161,7 +161,7 @@ pub fn of_removal(cluster: &mut Cluster, id: &str) -> Result<Vec<Loss>, Error> {
 pub fn of_libraries(node: &mut Member, source: &mut Member, as_replica: bool) -> Result<Vec<Loss>, Error> {
     let (own, new) = match functions::libraries(node).and_then(|own| Ok((own, functions::libraries(source)?)))
     {
-        // Our user is not allowed to list functions.
+        // Report no losses if our user is not allowed to list functions.
         Err(error) if error.is_reply() => return Ok(Vec::new()),
         both => both?,
     };

@@ -31,7 +31,7 @@ pub struct Request {
     pub args: Vec<Vec<u8>>,
     /// Each `--cluster-*` option in the order of the command line, with its values.
     pub options: Vec<(String, Vec<String>)>,
-    /// The standard input, if `-x` or `-X` has asked for it, and the tag of `-X`.
+    /// The data read from stdin for `-x` or `-X`. For `-X`, also the tag that marks the argument to replace.
     pub stdin: Option<(Vec<u8>, Option<Vec<u8>>)>,
     pub auth: Auth,
     pub is_verbose: bool,
@@ -41,7 +41,7 @@ struct Subcommand {
     name: &'static str,
     arity: RangeInclusive<usize>,
     run: fn(&Session) -> Outcome,
-    /// The arguments, and then each option without `--cluster-`.
+    /// The help lines: first the positional arguments, then each option without its `--cluster-` prefix.
     usage: &'static [&'static str],
 }
 

@@ -16,12 +16,12 @@ pub const JOIN_TIMEOUT_MS: u64 = 60_000;
 /// longer.
 const MEET_AGAIN_MS: u64 = 2000;
 const POLL_MS: u64 = 10;
-/// The time for a replica to load the dataset of its new master, during which it refuses CLUSTER commands.
+/// How long to wait for a replica to load its new master's dataset. It rejects CLUSTER commands until then.
 const LOADING_TIMEOUT_MS: u64 = 600_000;
 /// If a node sends no MOVED redirect for this long, its active clients are assumed to have left.
 const QUIET_MS: u64 = 500;
 const LEAVE_TIMEOUT_MS: u64 = 10_000;
-/// The time for a node to write an empty dataset, after it has finished a snapshot that was running.
+/// The timeout for each wait while a reset node finishes any running snapshot and then saves its empty dataset.
 const SAVE_TIMEOUT_MS: u64 = 60_000;
 
 /// The permit for removing a node from its shard. It allows no data loss.
@@ -30,7 +30,7 @@ pub const KEEP_ALL_KEYS: LossPermit = LossPermit {
     advice: "No reachable master has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
 };
 
-/// Describes why a node is not empty, or returns `None` if it is.
+/// Describes why a node is not empty. Returns `None` for an empty node.
 pub fn content(member: &mut Member) -> Result<Option<&'static str>, Error> {
     if member.view.nodes.len() > 1 { Ok(Some("knows other nodes")) } else { own_data(member) }
 }
@@ -66,8 +66,8 @@ fn meet_command(node: &Node, reached: Option<IpAddr>) -> Vec<String> {
     vec!["CLUSTER".into(), "MEET".into(), ip, port.to_string(), bus_port.to_string()]
 }
 
-/// Makes the members `new` meet all other members, which is faster than gossip, and waits until they know each other.
-/// `on_second` is called once per second.
+/// Introduces each member in `new` to every other member, and waits until they all know each other. Sending CLUSTER
+/// MEET for each pair is faster than relying on gossip. Calls `on_second` once per second while waiting.
 pub fn introduce(
     cluster: &mut Cluster,
     new: &[usize],
@@ -111,7 +111,7 @@ pub fn introduce(
     }
 }
 
-/// Returns the functions of a node as the argument of FUNCTION RESTORE.
+/// Returns a node's FUNCTION DUMP payload, for use with FUNCTION RESTORE.
 pub fn dump_functions(member: &mut Member) -> Result<Vec<u8>, Error> {
     Ok(member.request(&["FUNCTION", "DUMP"])?.bytes().unwrap_or_default().to_vec())
 }
@@ -120,9 +120,9 @@ pub fn list_functions(member: &mut Member) -> Result<Vec<Value>, Error> {
     Ok(member.request(&["FUNCTION", "LIST"])?.into_items())
 }
 
-/// Copies all functions, and replaces libraries of the same names.
+/// Copies all function libraries, replacing any that have the same name.
 pub fn copy_functions(from: &mut Member, to: &mut Member, approval: &Approval) -> Result<(), Error> {
-    // An older node refuses the dump of a newer one, even if it is empty.
+    // Skip the restore if there is nothing to copy, because an older node rejects even an empty dump from a newer one.
     if list_functions(from)?.is_empty() {
         return Ok(());
     }
@@ -167,8 +167,8 @@ pub fn wait_loaded(cluster: &mut Cluster, interrupt: &Interrupt) -> Result<(), E
     }
 }
 
-/// Gives the replicas of a node other masters, and makes all members forget the node. `on_replica` gets each replica and
-/// its new master.
+/// Reassigns the replicas of node `id` to other masters, then makes all members forget that node. Calls `on_replica`
+/// with each replica and its new master.
 pub fn forget(
     cluster: &mut Cluster,
     id: &str,
@@ -186,7 +186,7 @@ pub fn forget(
     }
     // Handle the seed last: as long as it knows the node, the same command can be rerun.
     for member in cluster.members.iter_mut().rev().filter(|member| member.node.id != id) {
-        // The member may already have forgotten the node through gossip.
+        // Ignore the error if the member has already forgotten the node through gossip.
         if let Err(error) = request_when_loaded(member, &["CLUSTER", "FORGET", id], interrupt)
             && (member.refresh().is_err() || member.view.by_id(id).is_some())
         {
@@ -196,7 +196,8 @@ pub fn forget(
     Ok(())
 }
 
-/// Fails if a master may be waiting for node `id`. Forgetting that node could lose acknowledged writes.
+/// Fails if a master may be waiting for node `id` to return with data that the master lacks. Forgetting that node could
+/// lose acknowledged writes.
 pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error> {
     for master in cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0) {
         let in_sync = master.in_sync();
@@ -240,9 +241,10 @@ pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> 
     Ok(())
 }
 
-/// Chooses the CLUSTER RESET mode for a removed node. An absent node misses the removal and can gossip the old ID
-/// again. If the removed node later got slots under that ID, their owners would delete their keys, so HARD gives it a
-/// new one.
+/// Chooses the CLUSTER RESET mode for a removed node: HARD, which assigns a new ID, if any node is unreachable.
+///
+/// An unreachable node misses the removal and may later spread the old ID through gossip. If the removed node had
+/// acquired slots under that ID by then, this cluster's owners of those slots would delete their keys.
 pub fn reset_option(cluster: &Cluster) -> &'static str {
     if cluster.absent.is_empty() { "SOFT" } else { "HARD" }
 }
@@ -264,8 +266,8 @@ pub fn reset(
     Ok(())
 }
 
-/// Rewrites the data files, which can still contain keys after CLUSTER RESET. Otherwise, a restarted node would load
-/// them and claim their slots.
+/// Rewrites the data files, which can still contain keys after CLUSTER RESET. Without this, the node would load those
+/// keys on restart and claim their slots.
 fn rewrite_files(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
     let wait_until_idle = |member: &mut Member| {
         wait_for("its files to be written", SAVE_TIMEOUT_MS, interrupt, || {
@@ -275,10 +277,10 @@ fn rewrite_files(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error
         })
     };
     if wait_until_idle(member)?.text("aof_enabled") != "1" {
-        // A full sync can leave an RDB file even without save points.
+        // Save even if no save points are configured, because a full sync may have left an RDB file.
         return wait_for("its snapshot to finish", SAVE_TIMEOUT_MS, interrupt, || {
             match member.request(&["SAVE"]) {
-                // The node can begin a snapshot by itself at any time.
+                // Retry if the node has just started a snapshot on its own.
                 Err(error) if error.is_reply() && error.to_string().contains("already in progress") => {
                     Ok(None)
                 }

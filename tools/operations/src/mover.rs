@@ -9,7 +9,7 @@ use survey::{Error, Interrupt};
 
 pub const GOSSIP_TIMEOUT_MS: u64 = 30_000;
 
-/// The slots that go from one member to another.
+/// A set of slots to migrate. `source` and `target` are indexes into `Cluster::members`.
 pub struct Move {
     pub source: usize,
     pub target: usize,
@@ -53,8 +53,8 @@ impl SlotMover<'_> {
             }
             let known = target.view.by_id(&source.node.id).filter(|line| line.is_master());
             let knows_epoch = known.is_some_and(|line| line.config_epoch >= source.node.config_epoch);
-            // A master that has just joined rejects clients for a few seconds, including those that the source
-            // redirects to it.
+            // Wait until the target serves clients, unless the source is not serving either. A master that has just
+            // joined rejects clients for a few seconds, including those redirected from the source.
             let is_ready = target.is_state_ok()? || !source.is_state_ok()?;
             Ok((is_ready && knows_epoch && source.knows_master(&target.node.id)).then_some(()))
         })

@@ -28,8 +28,7 @@ pub struct PlannedMaster {
     pub replicas: Vec<usize>,
 }
 
-/// Divides all slots into `masters` ranges whose lengths differ by at most 1. The ranges are those of
-/// `redis-cli --cluster create`.
+/// Divides all slots into `masters` ranges whose lengths differ by at most 1, matching `redis-cli --cluster create`.
 pub fn split_slots(masters: usize) -> Vec<SlotRange> {
     let share = SLOT_COUNT as f64 / masters as f64;
     let mut first = 0;
@@ -52,7 +51,8 @@ pub fn plan(nodes: &[Address], replicas: usize) -> Result<Plan, Error> {
         for &replica in round {
             assign_replica(&mut plan.masters, replica, nodes);
         }
-        // Greedy assignment can leave only poor hosts for the last replicas.
+        // Improve the result by swapping, because greedy assignment can force the last replicas to share a host with
+        // their own shard.
         plan.improve_hosts(nodes);
     }
     Ok(plan)
@@ -95,7 +95,7 @@ fn choose_masters(nodes: &[Address], replicas: usize) -> Result<(Plan, Vec<usize
     Ok((Plan { masters: masters.collect() }, remaining))
 }
 
-/// Which nodes of one shard share a host, in the worst case.
+/// The worst kind of host sharing found within any shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SharedHost {
     Replicas,
@@ -146,8 +146,8 @@ fn alternate_hosts(nodes: &[Address]) -> Vec<usize> {
     order.into_iter().map(|(_, node)| node).collect()
 }
 
-/// Rates the hosts of a master's replicas; lower is better. A replica on the host of its master counts far more than
-/// two replicas on the same host.
+/// Scores the placement of a master's replicas; lower is better. A replica on its master's host costs far more than two
+/// replicas sharing a host.
 fn host_cost(master: &PlannedMaster, nodes: &[Address]) -> usize {
     let host = |node: usize| nodes[node].host.as_str();
     let on_masters_host =

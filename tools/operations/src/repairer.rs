@@ -11,7 +11,7 @@ use client::topology::Direction;
 use std::collections::BTreeMap;
 use survey::Error;
 
-/// Returns for each of the slots the masters that claim it, have it open or have its keys.
+/// Returns, for each slot, the masters that claim it, hold keys in it, or have it open (migrating or importing).
 pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<SlotHolder>>, Error> {
     let mut holders = vec![Vec::new(); slots.len()];
     for node in cluster.masters() {
@@ -114,7 +114,7 @@ pub fn run(
     }
     match plan.finish_to {
         Some(target) => mover.move_key_by_key(cluster, plan.owner, target, slots)?,
-        // This also closes the slots on replicas of Valkey.
+        // On Valkey, STABLE also clears the migration state on the owner's replicas.
         None => cluster.members[plan.owner].set_slots(slots, &["STABLE"])?,
     }
     for &node in &plan.gather_from {
@@ -128,7 +128,7 @@ pub fn run(
 fn require_no_other_owner(cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<(), Error> {
     for (at, member) in cluster.members.iter_mut().enumerate() {
         match member.refresh() {
-            // A replica can be loading the dataset of its master.
+            // Skip a replica that replies with an error: it may be loading its master's dataset.
             Err(error) if error.is_reply() && !member.node.is_master() => continue,
             other => other?,
         }
@@ -179,7 +179,7 @@ fn adopt(cluster: &mut Cluster, owner: usize, slots: &[u16]) -> Result<(), Error
     member.set_slots(slots, &["NODE", &id])?;
     member.request(&["CLUSTER", "BUMPEPOCH"])?;
     for other in cluster.masters().into_iter().filter(|&other| other != owner) {
-        // A node that rejects the command learns of the change through gossip.
+        // Ignore error replies: the node will still learn of the change through gossip.
         if let Err(error) = cluster.members[other].set_slots(slots, &["NODE", &id])
             && !error.is_reply()
         {
@@ -189,7 +189,7 @@ fn adopt(cluster: &mut Cluster, owner: usize, slots: &[u16]) -> Result<(), Error
     Ok(())
 }
 
-/// Moves the keys of slots from a master that does not own them to their owner.
+/// Moves stray keys in `slots` from `node` to the slots' owner.
 fn gather(
     cluster: &mut Cluster,
     node: usize,
@@ -200,7 +200,7 @@ fn gather(
     cluster.members[owner].refresh()?;
     restarted::require_complete_members(cluster, &[owner])?;
     let id = cluster.node(owner).id.clone();
-    // A node redirects MIGRATE unless the slot is open.
+    // Mark the slots as importing, or the node would answer MIGRATE with a redirect.
     cluster.members[node].set_slots(slots, &["NODE", &id])?;
     cluster.members[node].set_slots(slots, &["IMPORTING", &id])?;
     KeyMover::new(cluster, node, owner, mover.options).drain(

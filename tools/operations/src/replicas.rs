@@ -5,7 +5,8 @@ use client::{Address, Auth, Client};
 use survey::clock::wait_for;
 use survey::{Error, InSyncStatus, Interrupt};
 
-/// Waits until the replicas have all writes that the master has now. The timeout is for each of them.
+/// Waits until the replicas reach the master's current replication offset. The timeout applies to each replica
+/// separately.
 pub fn wait_caught_up(
     master: &mut Client,
     replicas: &[Address],
@@ -23,8 +24,8 @@ pub fn wait_caught_up(
     Ok(())
 }
 
-/// Returns the directive whose minimum would no longer be met without `leaving`. `replicas` is the current replica
-/// count.
+/// Returns the name of the minimum-replicas directive, if any, that the shard would violate without member `leaving`.
+/// `replicas` is the current replica count.
 pub fn lacking(
     cluster: &mut Cluster,
     master: usize,

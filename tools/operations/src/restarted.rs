@@ -1,5 +1,5 @@
-//! Detects a master that may be missing keys that another node in its shard has, for example after a restart without
-//! its files.
+//! Detects when a master may be missing keys held by another node in its shard, for example after restarting without
+//! its data files.
 //!
 //! Waiting until the master is available is not enough. With asynchronous replication, it resumes serving after the
 //! node timeout, but until its first write, a returning replica can still take over with the missing keys.
@@ -10,8 +10,8 @@ use client::{Auth, Client, Info};
 use protocol::SLOT_COUNT;
 use survey::{Error, InSync, InSyncStatus};
 
-/// Fails if any of `members` may be missing keys. Those keys would be lost if it gave away slots or received other
-/// keys.
+/// Fails if any of `members` may be missing keys. If such a master gave away slots or received new keys, the missing
+/// keys would be lost for good.
 pub fn require_complete_members(cluster: &mut Cluster, members: &[usize]) -> Result<(), Error> {
     for &member in members {
         let member = &mut cluster.members[member];
@@ -32,7 +32,7 @@ pub fn require_complete(master: &mut Client, info: &Info, auth: &Auth) -> Result
     reason.map_or(Ok(()), |reason| Err(Error::not_ready(master.address(), reason)))
 }
 
-/// Describes a synchronous master that serves no keys.
+/// Returns an explanation if a synchronous master is in the `Waiting` state, in which it serves no keys.
 pub fn waiting(in_sync: InSync) -> Option<String> {
     let reason = in_sync.warning.map(|warning| format!(": {warning}")).unwrap_or_default();
     (in_sync.status == InSyncStatus::Waiting).then(|| format!("serves no keys{reason}"))
@@ -54,11 +54,13 @@ pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node
     let view = view_of(master)?;
     let Some(myself) = view.myself().filter(|node| !node.slots.is_empty()) else { return Ok(Vec::new()) };
     let is_down = |node: &Node| node.is_suspected() || !node.is_connected;
-    // This shard's previous master is listed as a master without slots until it comes back.
+    // An unreachable master without slots may be this shard's previous master, which is listed that way until it
+    // returns.
     let may_be_former = |node: &Node| node.is_master() && node.slots.is_empty() && is_down(node);
     let lacks_replica = info.number("connected_slaves") < Some(view.replicas_of(&myself.id).count() as u64);
     let holds_back = (lacks_replica || view.members().any(may_be_former)) && holds_back(master, &view);
-    // Use the partial sync counters: replicas try a partial sync first, whereas `sync_full` also counts backups.
+    // Detect whether any replica has connected since startup. Replicas always try a partial sync first, so use those
+    // counters; `sync_full` also counts backups.
     let has_had_replica = ["sync_partial_ok", "sync_partial_err"].iter().any(|name| info.text(name) != "0");
     let is_empty_or_old = info.keys() == 0 || info.text("may_lack_data") == "1";
     let is_doubtful = holds_back || is_empty_or_old && !has_had_replica;
@@ -81,6 +83,6 @@ pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node
 fn holds_back(master: &mut Client, view: &View) -> bool {
     view.covered() == SLOT_COUNT
         && view.members().all(|node| node.slots.is_empty() || !node.is_suspected())
-        // The backup user may not be allowed to run CLUSTER INFO.
+        // Treat an error as false, because the ACL user for backups may not be allowed to run CLUSTER INFO.
         && master.cluster_info().is_ok_and(|info| info.text("cluster_state") != "ok")
 }

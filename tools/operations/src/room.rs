@@ -10,7 +10,8 @@ use client::{Address, Info, attribute};
 use std::collections::BTreeMap;
 use survey::{Error, Interrupt, table};
 
-/// A round replaces at most 1/N of a target's evictable keys, unless that would take more than [`ROUNDS_MAX`] rounds.
+/// A round displaces at most `1 / ROUND_DIVISOR` of a target's evictable memory, unless that would take more than
+/// [`ROUNDS_MAX`] rounds.
 const ROUND_DIVISOR: u64 = 4;
 const ROUNDS_MAX: u64 = 16;
 
@@ -20,16 +21,16 @@ pub type SlotFlow<'s> = (usize, usize, &'s [u16]);
 /// A target that may have less free memory than its new keys need.
 pub struct MemoryShortage {
     memory: NodeMemory,
-    /// The memory usage of each incoming slot.
+    /// The memory usage of each incoming slot, in bytes.
     slots: BTreeMap<u16, u64>,
     /// The incoming bytes that the target's policy cannot evict.
     lasting_bytes: u64,
 }
 
-/// What INFO says about the memory of a node.
+/// A node's memory state, derived from INFO.
 struct NodeMemory {
     policy: String,
-    /// `u64::MAX` without a limit.
+    /// The bytes left below the memory limit, or `u64::MAX` if there is no limit.
     free_bytes: u64,
     dataset_bytes: u64,
     /// The fraction of `dataset_bytes` in keys that have an expiration time.
@@ -70,7 +71,7 @@ impl NodeMemory {
         })
     }
 
-    /// Estimates how much of `bytes` of this node's keys `policy` can evict.
+    /// Given `bytes` worth of this node's keys, estimates how many of those bytes `policy` could evict.
     fn evictable(&self, bytes: u64, policy: &str) -> u64 {
         match policy.split('-').next() {
             Some("allkeys") => bytes,
@@ -85,8 +86,8 @@ impl MemoryShortage {
         sum(self.slots.values()).saturating_sub(self.memory.free_bytes)
     }
 
-    /// Returns how many bytes certainly fit without evictions. Leaves a margin, because sizes are estimates and the
-    /// keys also fill the backlog.
+    /// Returns how many bytes can safely be imported without eviction. Leaves a margin, because sizes are estimates and
+    /// imported keys also fill the replication backlog.
     fn sure_bytes(&self) -> u64 {
         self.memory.free_bytes / 2
     }

@@ -9,11 +9,12 @@ use survey::migration::Entry;
 use survey::table::plural;
 use survey::{Error, Interrupt};
 
-/// Enough for a failover with the default `cluster-node-timeout`, and a second election.
+/// How long to wait for the cluster to stabilize. Allows for a failover with the default `cluster-node-timeout`, plus a
+/// second election.
 pub const TIMEOUT_MS: u64 = 60_000;
 const PAUSE_MAX_MS: u64 = 500;
 
-/// Reloads the cluster until `obstacle` returns nothing. After the timeout, the error contains its last text.
+/// Reloads the cluster until `obstacle` returns `None`. On a timeout, the error includes the last obstacle reported.
 pub fn wait_until(
     cluster: &mut Cluster,
     timeout_ms: u64,
@@ -26,7 +27,8 @@ pub fn wait_until(
     })
 }
 
-/// Returns the reason why slots cannot be moved or repaired right now. Open slots do not count as an obstacle.
+/// Returns the reason, if any, why slots cannot be moved or repaired right now. Slots left in the migrating or
+/// importing state are not an obstacle.
 pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
     missing_master(cluster)
         .or_else(|| role_in_dispute(cluster))
@@ -51,7 +53,8 @@ pub fn disagreement(cluster: &mut Cluster) -> Option<String> {
 }
 
 /// Returns a check that reports an obstacle while a handshake from an interrupted `add-node` is in progress. The node
-/// must not be reset until then, or the cluster could learn its old ID and keep that as a failed node.
+/// must not be reset until the handshake ends, or the cluster could learn its old ID and keep listing that ID as a
+/// failed node.
 pub fn handshake_of(
     address: &Address,
     auth: &Auth,
@@ -60,7 +63,8 @@ pub fn handshake_of(
     Ok(move |cluster: &mut Cluster| {
         let is_meeting = |member: &Member| member.view.nodes.iter().any(|line| line.is("handshake"));
         let is_in_doubt = new.view.nodes.len() > 1 && cluster.find(&new.node.id).is_none();
-        // Read the node's view before the members' views, because its handshake triggers theirs.
+        // The new node's view must be read before the members' views, because its handshake triggers theirs. It is
+        // therefore refreshed below, ahead of the next cluster reload.
         let must_wait = is_in_doubt && (is_meeting(&new) || cluster.members.iter().any(is_meeting));
         (must_wait && new.refresh().is_ok()).then(|| format!("{} is joining the cluster", new.node.address))
     })
@@ -72,7 +76,8 @@ pub fn missing_master(cluster: &mut Cluster) -> Option<String> {
     Some(format!("{}, and {}", cluster.absent[stake.absent].error, stake.reason))
 }
 
-/// Describes a missing master, or a replica of one, that is loading, is busy, or does not accept the login.
+/// Describes a missing master, or one of its replicas, that is running but cannot be queried because it is loading, is
+/// busy or rejects our credentials.
 pub fn running_absent(cluster: &mut Cluster) -> Option<String> {
     losses::stakes(cluster).iter().find_map(|stake| {
         let id = &cluster.absent[stake.absent].node.id;
@@ -92,7 +97,8 @@ fn reached_absent(cluster: &mut Cluster) -> Option<String> {
     })
 }
 
-/// Describes a synchronous master that serves no keys. After a restart, it can lack keys that a replica has.
+/// Describes a synchronous master that is not serving keys. Such a master may have restarted without keys that a
+/// replica still has.
 fn waiting_master(cluster: &mut Cluster) -> Option<String> {
     cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0).find_map(|master| {
         let reason = restarted::waiting(master.in_sync())?;
@@ -126,7 +132,7 @@ fn role_in_dispute(cluster: &Cluster) -> Option<String> {
     })
 }
 
-/// Describes a slot that two masters claim. Their config epochs decide between them.
+/// Describes a slot that two masters claim. The cluster resolves this on its own, in favor of the higher config epoch.
 fn slot_in_dispute(cluster: &Cluster) -> Option<String> {
     let claims = cluster.claims();
     cluster.masters().into_iter().find_map(|master| {

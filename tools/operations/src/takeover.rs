@@ -1,4 +1,4 @@
-//! Finds the shards whose master is lost, and promotes their replicas without it.
+//! Finds shards whose master is lost, and promotes a replica in each without the master's cooperation.
 
 use crate::cluster::{Cluster, Member};
 use crate::plan::recovery::{self, Candidate, InSyncSetView, Link};
@@ -18,7 +18,7 @@ const ELECTION_MS: u64 = 6000;
 /// A shard whose master does not answer.
 pub struct LostShard {
     pub master: Node,
-    /// The last offset that the master has announced to a node that answers, or 0.
+    /// The master's last replication offset known to any reachable node, or 0 if unknown.
     pub master_offset: u64,
     pub candidates: Vec<Candidate>,
     pub absent_replicas: Vec<Node>,
@@ -129,7 +129,7 @@ fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
     None
 }
 
-/// A replica, and the lost master that it replaces. Both are IDs.
+/// The node IDs of a replica to promote and of the lost master that it replaces.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Promotion {
     pub replica: String,
@@ -161,7 +161,7 @@ pub fn promote(
     fail_over(cluster, promotions, "TAKEOVER")
 }
 
-/// Returns the replicas whose shards have no new master.
+/// Returns the member indexes of the chosen replicas whose shards still have no new master.
 fn pending(cluster: &mut Cluster, promotions: &[Promotion]) -> Result<Vec<usize>, Error> {
     cluster.refresh()?;
     let lost = lost_masters(cluster);
@@ -187,7 +187,7 @@ fn fail_over(cluster: &mut Cluster, promotions: &[Promotion], option: &str) -> R
     for &replica in &replicas {
         let member = &mut cluster.members[replica];
         let reply = member.client.connection().reply().map_err(|error| error.at(&member.node.address))?;
-        // The replica may have just been elected.
+        // Ignore an error reply if the replica is now a master: it may have just won an election.
         if let Some(text) = reply.error()
             && !member.refresh().is_ok_and(|()| member.node.is_master())
         {

@@ -9,7 +9,7 @@ use std::ops::Range;
 const BATCH_COMMANDS: usize = 8192;
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Commands with one key each, for one database.
+/// A batch of RESP-encoded single-key commands for one database.
 #[derive(Default)]
 pub struct Batch {
     pub db: u64,
@@ -62,7 +62,7 @@ impl Batch {
     }
 }
 
-/// The position of the payload in the command of [`with_command`].
+/// The index of the payload argument in the RESTORE command that [`with_command`] builds.
 pub const PAYLOAD_AT: usize = 3;
 
 /// Builds a key's RESTORE command and passes it to `take`.

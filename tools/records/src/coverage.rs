@@ -1,4 +1,5 @@
-//! Checks that a scan has found as many keys as the node counts. A proxy can omit keys, for example while it moves shards.
+//! Checks that a scan found as many keys as the node reports. A scan through a proxy can miss keys, for example during
+//! resharding.
 
 use crate::monitor::InfoMonitor;
 use crate::spill::{self, SpillBuffer};
@@ -11,7 +12,7 @@ const ABSENT: &[u8] = &[0];
 /// The keys that the scan of one database has found.
 pub(crate) struct ScanCoverage {
     db: u64,
-    /// The hashes of the names. SCAN can return a name more than once.
+    /// Hashes of the key names seen. A counter would not do, because SCAN can return a name more than once.
     names: SpillBuffer,
     keys_before: u64,
     changes_before: u64,
@@ -30,6 +31,8 @@ impl std::fmt::Display for Shortfall {
 }
 
 impl ScanCoverage {
+    /// Starts tracking a scan by recording the node's current key and write counts.
+    ///
     /// Requires: `db` is selected.
     pub(crate) fn begin(
         db: u64,
@@ -45,7 +48,7 @@ impl ScanCoverage {
         self.names.push(&XxHash3_128::oneshot(name).to_le_bytes(), &[])
     }
 
-    /// Records that a name had no value when it was read.
+    /// Records that a scanned key no longer existed when its value was read.
     pub(crate) fn add_absent(&mut self, name: &[u8]) -> Result<(), Error> {
         self.names.push(&XxHash3_128::oneshot(name).to_le_bytes(), ABSENT)
     }
@@ -57,8 +60,8 @@ impl ScanCoverage {
         client: &mut Client,
         monitor: &mut InfoMonitor,
     ) -> Result<Option<Shortfall>, Error> {
-        // Use the lower of the two counts, so that new keys do not look missing behind a proxy that reports no write
-        // count.
+        // Use the lower of the key counts before and after the scan, so that new keys do not appear to be missing when
+        // a proxy reports no write count.
         let counted = count_keys(self.db, client, monitor)?.min(self.keys_before);
         let mut found = 0;
         spill::for_each_name(&[(0, &self.names)], &mut |_, records| {
@@ -80,7 +83,7 @@ fn count_keys(db: u64, client: &mut Client, monitor: &mut InfoMonitor) -> Result
     if let Some(keys) = database_field(&monitor.info, db, "keys") {
         return Ok(keys);
     }
-    // A proxy may leave its keys out of INFO.
+    // Fall back to DBSIZE, because a proxy may omit key counts from INFO.
     match client.request(&["DBSIZE"]) {
         Err(error) if error.cause.is_unavailable() => Ok(0),
         reply => Ok(reply?.integer().and_then(|keys| keys.try_into().ok()).unwrap_or(0)),
@@ -91,7 +94,7 @@ fn database_field(info: &Info, db: u64, name: &str) -> Option<u64> {
     attribute(info.text(&format!("db{db}")), ',', name)?.parse().ok()
 }
 
-/// Returns the number of keys that have a TTL, or fields with a TTL.
+/// Returns the number of keys with a TTL, plus the number of keys that contain fields with a TTL.
 fn expiring_keys(info: &Info, db: u64) -> u64 {
     let field = |name| database_field(info, db, name).unwrap_or(0);
     field("expires").saturating_add(field("subexpiry").max(field("keys_with_volatile_items")))
@@ -104,7 +107,8 @@ fn may_keep_expired_keys(client: &mut Client, info: &Info) -> Result<bool, Error
         return Ok(true);
     }
     match info.text("paused_actions") {
-        // Redis does not report a pause, only whether one was ever requested. Redis 6 has no statistics for subcommands.
+        // Redis does not report whether it is paused, so check whether CLIENT PAUSE was ever called. Redis 6 has no
+        // per-subcommand statistics, so any CLIENT call counts there.
         "" => {
             let stats = Info::parse(&client.request(&["INFO", "commandstats"])?.text());
             let calls = |name| attribute(stats.text(name), ',', "calls").unwrap_or("0");

@@ -15,7 +15,7 @@ use std::io::Read;
 use std::ops::Range;
 use twox_hash::XxHash3_128;
 
-/// The maximum length of a valid HyperLogLog.
+/// The maximum length of a valid HyperLogLog string, in bytes.
 const HYPERLOGLOG_BYTES_MAX: usize = 16 + 2 * hyperloglog::REGISTERS;
 
 /// Hashes a sequence of strings.
@@ -41,7 +41,7 @@ impl TupleHasher {
         self.bytes(&id.to_bytes())
     }
 
-    /// Returns the hash, and begins the next sequence.
+    /// Returns the hash, and resets the hasher for the next sequence.
     fn finish(&mut self) -> u128 {
         let hash = XxHash3_128::oneshot(&self.0);
         self.0.clear();
@@ -58,7 +58,7 @@ struct Digest {
     tuple: TupleHasher,
     content: u128,
     elements: u64,
-    /// For a string or Bloom filter that comes in pieces.
+    /// The streaming hasher for a string or Bloom filter that arrives in pieces.
     text: Option<Box<XxHash3_128>>,
     details: Details,
 }
@@ -132,8 +132,8 @@ impl Digest {
         }
     }
 
-    /// Hashes a stream's metadata and groups. Omits consumer and delivery times and IDMP records, which depend on each
-    /// server's clock.
+    /// Hashes a stream's metadata and consumer groups. Omits consumer timestamps, delivery times and idempotent
+    /// producer (IDMP) records, which depend on each server's clock.
     fn add_stream_state(&mut self, stream: &StreamValue) {
         let Digest { tuple, content, details: Details { groups, counters, bookkeeping, .. }, .. } = self;
         let marks = stream.marks();
@@ -162,7 +162,7 @@ impl Digest {
         }
     }
 
-    /// Returns `None` for an empty collection, which no server loads.
+    /// Builds the value's summary. Returns `None` for an empty collection, because servers skip those when loading.
     fn finish(mut self, known: Type, expire_at_ms: Option<i64>) -> Option<Summary> {
         if self.elements == 0 && matches!(known, Type::List | Type::Set | Type::ZSet | Type::Hash) {
             return None;
@@ -258,10 +258,10 @@ fn or_unreadable(outcome: Outcome) -> Option<Summary> {
     })
 }
 
-/// Opens a part of a file.
+/// A callback that opens a reader for a byte range of an RDB file.
 pub(crate) type OpenSection<'s> = &'s dyn Fn(Range<u64>) -> Box<dyn Read + 's>;
 
-/// Summarizes a key of a file. A large value is read once more.
+/// Summarizes a key from an RDB file. A large value is reread from the file through `sections`.
 pub(crate) fn of_saved(raw: &RawKey<'_>, sections: OpenSection<'_>) -> Option<Summary> {
     or_unreadable(match raw.body {
         ValueBody::Small(value) => of_small(raw.form, value, &raw.supplement, raw.expire_at_ms),

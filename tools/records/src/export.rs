@@ -21,10 +21,10 @@ pub struct Export<'e> {
     /// The file's path, for error messages.
     path: &'e Path,
     dialect: Dialect,
-    /// The oldest dialect that holds all keys so far.
+    /// The oldest RDB dialect (a server release's variant of the format) that can represent all keys seen so far.
     needed: Dialect,
     pub keys: u64,
-    /// Whether a restore checkpoint was among the keys.
+    /// Whether the exported keys include the checkpoint key that `balas restore` writes.
     pub has_checkpoint: bool,
 }
 
@@ -97,7 +97,7 @@ impl<'e> Export<'e> {
                 Dump::Unreadable(reason) => return Err(unsaved(&node, key, reason)),
                 Dump::Small { expire_at_ms, payload } => (expire_at_ms, payload),
                 Dump::Large { expire_at_ms, payload, .. } => {
-                    // The reader reports its own error.
+                    // Ignore a read error here: `KeyReader::read` reports it after this callback returns.
                     let _ = Read::read_to_end(payload, &mut large);
                     (expire_at_ms, &large[..])
                 }

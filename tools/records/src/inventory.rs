@@ -14,7 +14,7 @@ use survey::Error;
 /// The keys that are compared on one side.
 #[derive(Clone)]
 pub struct Scope {
-    /// `None` means all databases.
+    /// The database index, or `None` for all databases.
     pub db: Option<u64>,
     pub slots: SlotSet,
     pub pattern: Option<Vec<u8>>,
@@ -39,14 +39,14 @@ impl KeySummaries {
         let Some(summary) = summary else { return Ok(()) };
         self.name.clear();
         self.data.clear();
-        // When a single database is compared, its number can differ between the sides.
+        // Use index 0 when comparing a single database, because its real index can differ between the two sides.
         put_number(&mut self.name, if scope.db.is_some() { 0 } else { db });
         self.name.extend_from_slice(key);
         summary.encode(&mut self.data);
         self.spill.push(&self.name, &self.data)
     }
 
-    /// Adds a key of a file, if it is in the scope.
+    /// Adds a key from an RDB file, if it is in `scope`.
     pub fn add_saved(
         &mut self,
         key: &Key<'_>,
@@ -83,7 +83,7 @@ impl KeySummaries {
 
 /// A key whose summaries are not identical.
 pub struct Mismatch<'m> {
-    /// 0 if the scope has one database.
+    /// The database index. Always 0 when a single database is compared.
     pub db: u64,
     pub key: &'m [u8],
     pub sides: [Option<Summary>; 2],
@@ -117,7 +117,7 @@ pub fn pair_keys(
     Ok(identical)
 }
 
-/// Reads keys of the selected database.
+/// Reads and summarizes `keys` in the selected database, recording the replication position of each read.
 pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<KeyReading>, Error> {
     let mut names = KeyNames::default();
     keys.iter().for_each(|key| names.push(key));

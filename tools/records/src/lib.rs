@@ -1,5 +1,5 @@
-//! The per-key code of `balas backup`, `balas restore` and `balas diff`. It is a separate crate because release builds
-//! do not optimize `backup`.
+//! The per-key hot paths of `balas backup`, `balas restore` and `balas diff`. They live in a separate crate so that
+//! they are compiled with optimizations, which release builds turn off for the `backup` crate.
 //!
 //! Start at [`read()`] for RDB files, or [`KeyReader`] for running nodes. A diff reduces each key to a [`Summary`], and
 //! a restore sends keys in a [`Batch`].

@@ -23,18 +23,19 @@ const SCAN_COUNT_MAX: usize = 1000;
 const FIRST_SCAN_COUNT: usize = 10;
 /// The maximum number of keys in one pipeline of DUMP commands.
 const WINDOW_MAX: usize = 512;
-/// The limit on key name bytes per pipeline, so that it can be sent completely even if the node stops reading.
+/// The limit on total key name bytes per pipeline, so that the whole pipeline can be sent even if the node stops
+/// reading.
 const NAME_BYTES_MAX: usize = 32 << 10;
-/// The approximate size of a key's replies apart from its value or name.
+/// The approximate reply overhead per key, excluding its name and value.
 const OVERHEAD_BYTES: u64 = 32;
 /// The key used to test permissions. It need not exist, but must not be empty, because `%R~*` does not match an empty
 /// key in Redis 7.2.
 const PROBE_KEY: &str = "balas:probe";
-/// The number of keys with which a node is tested for redirects.
+/// The number of probe keys used to test whether a node sends redirects.
 const REDIRECT_PROBES: usize = 64;
 const REPLICATION_INFO: [&str; 2] = ["INFO", "replication"];
 
-/// The names of keys, in one block of memory.
+/// A list of key names, stored in one contiguous buffer.
 #[derive(Default)]
 pub(crate) struct KeyNames {
     bytes: Vec<u8>,
@@ -70,7 +71,7 @@ impl KeyNames {
 /// A callback that receives a key's index and its dump.
 pub(crate) type Visitor<'v> = &'v mut dyn FnMut(usize, Dump<'_>) -> Result<(), Error>;
 
-/// Where a node was in its replication stream while it read some keys.
+/// A node's position in its replication stream at the time a batch of keys was read.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Position {
     /// A hash of the replication ID. `None` if it is unknown, or the node is a replica without a link to its master.
@@ -83,7 +84,7 @@ pub struct Position {
 
 impl Position {
     fn between(before: &Info, after: &Info) -> Position {
-        // A proxy may leave out the role.
+        // Detect a replica by its master link, because a proxy may omit the `role` field.
         let is_replica = after.link().is_some();
         let offset = |info: &Info| if is_replica { info.replica_offset() } else { info.offset() };
         let id = after.text("master_replid");
@@ -106,7 +107,7 @@ impl Position {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SizeMethod {
     MemoryUsage,
-    /// STRLEN, which leaves the sizes of other types unknown.
+    /// STRLEN, which works only for strings. The sizes of other types stay unknown.
     StringLength,
 }
 
@@ -115,7 +116,7 @@ enum SizeMethod {
 enum ExpiryMethod {
     /// PEXPIRETIME.
     Absolute,
-    /// PTTL, added to the reply to a TIME just before it.
+    /// PTTL, added to the result of a TIME command sent just before it.
     ServerClock,
     /// PTTL, added to the time at which the pipeline was sent.
     LocalClock,
@@ -139,7 +140,7 @@ pub struct KeyReader {
     pub client: Client,
     /// How far the node's clock is ahead of the local clock.
     pub clock_offset_ms: i64,
-    /// Whether reads leave the LRU and LFU data of the keys alone.
+    /// Whether CLIENT NO-TOUCH is on, so that reads do not update the keys' LRU or LFU data.
     pub is_untouching: bool,
     /// `None` if the node rejects both MEMORY USAGE and TYPE, so that key sizes are unknown.
     size_method: Option<SizeMethod>,
@@ -150,7 +151,7 @@ pub struct KeyReader {
     window: usize,
     pub pace: Arc<RateLimiter>,
     monitor: InfoMonitor,
-    /// Set during a scan.
+    /// Tracks the keys found by the current scan. `None` outside a scan.
     coverage: Option<ScanCoverage>,
 }
 
@@ -159,7 +160,8 @@ impl KeyReader {
     pub fn new(mut client: Client, pace: Arc<RateLimiter>) -> Result<(KeyReader, Info), Error> {
         let asked_ms = unix_ms();
         let info = client.info()?;
-        // The node read its clock at some point between our request and its reply.
+        // The node read its clock at some point between our request and its reply, so only the distance from that
+        // interval counts as clock offset.
         let offset =
             |us: u64| (us / 1000) as i64 - ((us / 1000) as i64).clamp(asked_ms, unix_ms().max(asked_ms));
         let asks_time = info.is_balas() || info.number("server_time_usec").is_none();
@@ -178,8 +180,8 @@ impl KeyReader {
             reply => reply.map(|_| false),
         };
         let is_untouching = !refusal(&["CLIENT", "NO-TOUCH", "ON"])?;
-        // Fall back to PTTL if PEXPIRETIME is rejected. If PTTL is rejected too, the cause is probably the probe key's
-        // ACL, so keep PEXPIRETIME unless the server is too old for it.
+        // Fall back to PTTL if PEXPIRETIME is rejected. If PTTL is rejected too, ACLs probably deny access to the probe
+        // key, so keep PEXPIRETIME unless the server is too old for it.
         let uses_pttl = refusal(&["PEXPIRETIME", PROBE_KEY])?
             && (is_before_redis_7(&info) || !refusal(&["PTTL", PROBE_KEY])?);
         let expiry_method = if !uses_pttl {
@@ -213,7 +215,8 @@ impl KeyReader {
         Ok((reader, info))
     }
 
-    /// Whether the node is short of memory, but does not report the sizes of its keys.
+    /// Whether the node is short of memory and rejects MEMORY USAGE, which is needed to keep replies within its free
+    /// memory.
     pub fn needs_memory_usage(&self) -> bool {
         self.size_method != Some(SizeMethod::MemoryUsage) && !self.monitor.has_room_for_dataset()
     }
@@ -237,7 +240,8 @@ impl KeyReader {
         let mut redirects = false;
         for _ in 0..REDIRECT_PROBES {
             if let ReplyHeader::Error(error) = self.receive_head()? {
-                // A cluster node checks permissions first, so NOPERM can hide a redirect.
+                // Treat any error from a cluster node as a redirect: permissions are checked first, so NOPERM can hide
+                // one.
                 redirects |=
                     ["MOVED", "CLUSTERDOWN"].contains(&error.code()) || self.monitor.info.is_in_cluster();
             }
@@ -255,7 +259,7 @@ impl KeyReader {
 
     /// Passes the selected database's key names to `visit` in batches. Names can be repeated.
     ///
-    /// The names are filtered here and not with MATCH, so that [`KeyReader::finish_scan`] can count them.
+    /// Filters on the client instead of using MATCH, so that [`KeyReader::finish_scan`] can count all keys.
     pub(crate) fn scan(
         &mut self,
         is_wanted: &dyn Fn(&[u8]) -> bool,
@@ -402,7 +406,8 @@ impl KeyReader {
         Ok(sizes)
     }
 
-    /// Chooses the keys from `next` on that fit into the node's free memory together, and advances `next` past them.
+    /// Chooses the next batch of keys, starting at `next`, whose replies fit in the node's free memory. Advances `next`
+    /// past the batch.
     fn next_step(
         &mut self,
         names: &KeyNames,
@@ -442,7 +447,8 @@ impl KeyReader {
 
     /// Queues the TTL and DUMP commands for the given keys. Returns the current time on the node's clock.
     fn queue_pipeline(&mut self, names: &KeyNames, numbers: Range<usize>) -> i64 {
-        // Without TIME, each PTTL is added to the send time. Send them all first, so that a slow DUMP cannot skew them.
+        // Without TIME, expiration times are computed as send time plus PTTL. Queue all PTTL commands first, so that a
+        // slow DUMP cannot skew the results.
         let ttls_come_first = self.expiry_method == ExpiryMethod::LocalClock;
         if ttls_come_first {
             numbers.clone().for_each(|at| self.queue_expiry(names.get(at)));

@@ -8,10 +8,12 @@ use survey::clock::Stopwatch;
 
 const REFRESH_MS: u64 = 100;
 const CHANGES_FIELD: &str = "rdb_changes_since_last_save";
-/// The size of the reply buffer that Redis allocates for every client, so even a full cache has room for it.
+/// The lower bound on a pipeline's reply budget. Redis allocates a reply buffer of this size for every client, so even
+/// a full node has room for it.
 const PIPELINE_BYTES_MIN: u64 = 16 << 10;
 const PIPELINE_BYTES_MAX: u64 = 1 << 20;
-/// Redis sends a reply of this size with one write, so splitting the value would gain little.
+/// Values up to this size are always read with a single DUMP. Redis sends such a reply in one write, so splitting the
+/// value would gain little.
 const DUMP_BYTES_MIN: u64 = 64 << 10;
 /// An unsplittable value up to this size is read even if the node has no free memory, because applications would read
 /// it too.
@@ -40,7 +42,7 @@ pub(crate) struct InfoMonitor {
     pub evicted_keys: u64,
     /// The number of changes since the first INFO. Each new key counts at least once.
     pub changes: u64,
-    /// The node has added or removed keys, but does not report the number of changes.
+    /// Whether the node has added or removed keys without reporting a change count in INFO.
     pub has_uncounted_changes: bool,
 }
 
@@ -63,7 +65,7 @@ impl InfoMonitor {
         let info = client.info()?;
         let increase = |name| {
             let [before, now] = [&self.info, &info].map(|info| info.number(name).unwrap_or(0));
-            // A save or CONFIG RESETSTAT restarts the counter.
+            // If the counter decreased, a save or CONFIG RESETSTAT has reset it, so count from zero.
             now.checked_sub(before).unwrap_or(now)
         };
         self.evicted_keys = self.evicted_keys.saturating_add(increase("evicted_keys"));
@@ -88,7 +90,7 @@ impl InfoMonitor {
         self.info.free_bytes().unwrap_or(u64::MAX)
     }
 
-    /// Returns the limit for the replies to one pipeline. Most of the free memory is left to the applications.
+    /// Returns the byte limit for one pipeline's replies. Most of the free memory is left for other clients.
     pub(crate) fn pipeline_bytes(&self) -> u64 {
         (self.free_bytes() / 4).clamp(PIPELINE_BYTES_MIN, PIPELINE_BYTES_MAX)
     }

@@ -4,13 +4,13 @@ use std::sync::Mutex;
 use std::time::Duration;
 use survey::clock::Stopwatch;
 
-/// The minimum number of batches into which one second's keys are divided.
+/// The minimum number of batches per second at the full rate, which keeps the load smooth.
 const STEPS_PER_S: u64 = 20;
 
 pub struct RateLimiter {
     keys_per_s: Option<u64>,
     watch: Stopwatch,
-    /// When the next keys may be read.
+    /// The earliest time for the next read, in microseconds since the limiter was created.
     due_us: Mutex<u64>,
 }
 

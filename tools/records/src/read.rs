@@ -8,7 +8,8 @@ use protocol::{Slot, glob};
 use std::io::Read;
 use survey::Error;
 
-/// While a restore is unfinished, a target without RESTORE-STATE has this key in database 0. It is never restored itself.
+/// The key in database 0 that marks an unfinished restore on a target server that does not support RESTORE-STATE. This
+/// key is never restored from a file.
 pub const CHECKPOINT_KEY: &[u8] = b"balas:restore";
 
 pub struct Key<'k> {
@@ -37,7 +38,7 @@ pub enum Record<'k> {
     Indexes(Catalog),
     /// The encoded dictionary of `value-compression`.
     Dictionary(Vec<u8>),
-    /// The name of a module with data that belongs to no key.
+    /// The name of a module that saved auxiliary data, which is not part of any key.
     ModuleData(String),
     /// The file was saved during a restore.
     UnfinishedRestore,
@@ -49,7 +50,7 @@ impl Record<'_> {
     pub fn mapped(mut self, map: Option<DatabaseMap>) -> Option<Self> {
         let Some(DatabaseMap { from, to }) = map.filter(|map| map.from != map.to) else { return Some(self) };
         match &mut self {
-            // Only database 0 has indexes.
+            // Drop the index definitions: search indexes exist only in database 0, so they cannot be remapped.
             Record::Indexes(_) => return None,
             Record::Key(key) if key.is_checkpoint() => {}
             Record::Key(key) if key.db == from => key.db = to,
@@ -81,7 +82,7 @@ impl From<Error> for ReadError {
 pub struct ReadSummary {
     pub checksum: Checksum,
     pub offset: u64,
-    /// The number of keys that were left out.
+    /// The number of keys that were skipped because of their slot.
     pub other_keys: u64,
 }
 
@@ -129,7 +130,7 @@ pub fn read(
     Ok(ReadSummary { checksum, offset: scanner.offset(), other_keys })
 }
 
-/// Which keys are restored.
+/// The filter that selects the keys to restore.
 pub struct Selection {
     /// `None` means all databases.
     pub db: Option<u64>,

@@ -1,4 +1,5 @@
-//! Decides without IO whether a key that seems to differ was only read at different times.
+//! Decides whether a key really differs, or only appeared to because the two sides were read at different times. This
+//! module performs no IO.
 //!
 //! The key is read repeatedly on both sides of the diff. If one side replicates the other, two reads are comparable if
 //! they have the same replication offset, or if one side's value was unchanged over a range of offsets that includes
@@ -20,7 +21,7 @@ pub struct KeyReading {
     /// `None` if the key does not exist.
     pub summary: Option<Summary>,
     pub position: Position,
-    /// The value takes much longer to read than a typical one.
+    /// Whether the value takes much longer to read than a typical value.
     pub is_large: bool,
 }
 
@@ -56,7 +57,7 @@ impl UnchangedSpan {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     Thorough,
-    /// Many keys already differ, so two matching reads are enough, including the one from the scan.
+    /// Many keys already differ, so two identical reads per side are enough. The initial scan counts as one read.
     Quick,
     /// The key needs a verdict now.
     Last,
@@ -68,7 +69,7 @@ pub struct SuspectKey {
     /// Whether any reading [was large](KeyReading::is_large).
     pub is_large: bool,
     scanned: [Option<Summary>; 2],
-    /// The latest span of each side comes first.
+    /// The recent spans of each side, newest first.
     spans: [VecDeque<UnchangedSpan>; 2],
     /// Whether each side is a file, which is read only once.
     is_file: [bool; 2],
@@ -180,7 +181,7 @@ impl SuspectKey {
         }
     }
 
-    /// Looks for equal readings that are comparable.
+    /// Returns an equal verdict if any pair of comparable readings matches.
     fn equality(&self, rules: &CompareRules) -> Option<Verdict> {
         if !self.is_replicated() {
             return Some(self.compare(rules, self.latest()?)).filter(Verdict::is_equal);
@@ -197,13 +198,14 @@ impl SuspectKey {
                 .zip(&self.scanned)
                 .all(|(span, first)| span.readings >= 2 || span.summary == *first);
         }
-        // The key or a field may have expired according to the faster clock, in which case the other side is just late.
+        // Keep rechecking if the sides are equal according to the clock that is ahead: the key or a field has then
+        // expired on one side and is about to expire on the other.
         let later = CompareRules { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
         spans.iter().all(|span| span.until_ms - span.since_ms >= QUIET_MS)
             && !self.compare(&later, spans).is_equal()
     }
 
-    /// Returns `None` if the key must be read again.
+    /// Returns the verdict, or `None` if the key must be read again.
     pub fn decide(&mut self, rules: &CompareRules, stage: Stage) -> Option<Verdict> {
         if let Some(equal) = self.equality(rules) {
             return Some(equal);

@@ -12,7 +12,7 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) enum Dump<'d> {
     Absent,
-    /// The key cannot be read, for this reason.
+    /// The key cannot be read. Contains the reason.
     Unreadable(String),
     Small {
         expire_at_ms: Option<i64>,
@@ -70,7 +70,7 @@ pub(crate) fn receive_dump(
             take(Dump::refused(&error))
         }
         (_, ReplyHeader::Error(error)) | (ReplyHeader::Error(error), _) => return Err(error),
-        // The key was created or deleted between the two commands.
+        // The key does not exist, or was created or deleted between the two commands.
         (ReplyHeader::Integer(_), ReplyHeader::Null)
         | (ReplyHeader::Integer(..=-2), ReplyHeader::Bulk(_)) => take(Dump::Absent),
         (ReplyHeader::Integer(time_ms), ReplyHeader::Bulk(len)) => {
@@ -94,11 +94,11 @@ pub(crate) fn receive_time_ms(connection: &mut Connection) -> Result<i64, Client
     Ok(seconds.saturating_mul(1000).saturating_add(micros / 1000))
 }
 
-/// Reads the rest of a bulk string.
+/// A reader for the remaining bytes of a bulk string.
 struct Bulk<'c> {
     connection: &'c mut Connection,
     left: u64,
-    /// Why a read has failed.
+    /// The connection error that caused a read to fail, if any.
     error: Option<ClientError>,
 }
 

@@ -1,6 +1,7 @@
 //! Groups any number of records by name with little memory, by spilling them to a temporary file.
 //!
-//! A record goes to one of [`BUCKETS`] by the hash of its name. Then one bucket after the other is loaded and sorted.
+//! Records are partitioned into [`BUCKETS`] buckets by the hash of their name. The buckets are then loaded and sorted
+//! one at a time.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -10,7 +11,7 @@ use survey::Error;
 use twox_hash::XxHash3_64;
 
 const BUCKETS: usize = 256;
-/// The bytes buffered per bucket. Small inputs therefore need no file.
+/// The size of each bucket's in-memory buffer. No file is created until a buffer fills up.
 const CHUNK_BYTES: usize = 16 << 10;
 /// The memory limit for loading a bucket. A larger bucket is read in several passes, each for a subset of its names.
 const LOADED_BYTES: u64 = 16 << 20;
@@ -98,7 +99,8 @@ impl SpillBuffer {
     }
 }
 
-/// A callback that receives a name and its records' data, each paired with the tag of its spill.
+/// A callback that receives a name and the data of every record with that name, each paired with the tag of its
+/// `SpillBuffer`.
 type Visitor<'v> = &'v mut dyn FnMut(&[u8], &[(usize, &[u8])]) -> Result<(), Error>;
 
 /// Calls `visit` once for each distinct name. Each spill is paired with a caller-chosen tag, which is passed along with

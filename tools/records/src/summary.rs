@@ -11,7 +11,7 @@ const HAS_DETAILS: u8 = 0x80;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Known(Type),
-    /// Balas lacks the type, so only its serialized form is known.
+    /// A type that Balas cannot decode, so only the serialized value can be compared.
     Opaque,
     Unreadable,
 }
@@ -55,7 +55,7 @@ impl Summary {
         Summary { kind: Kind::Unreadable, content: 0, expire_at_ms: None, details }
     }
 
-    /// Returns the name that TYPE has for the key.
+    /// Returns the type name as reported by TYPE, or `None` if the key is unreadable.
     pub fn type_name(&self) -> Option<&str> {
         match self.kind {
             Kind::Known(known) => Some(known.name()),
@@ -68,7 +68,7 @@ impl Summary {
         self.expire_at_ms
     }
 
-    /// Whether an encoded summary says anything about the content.
+    /// Whether an encoded summary describes a key that could be read.
     pub(crate) fn is_readable(encoded: &[u8]) -> bool {
         encoded[0] & UNREADABLE != UNREADABLE
     }
@@ -100,7 +100,7 @@ impl Summary {
         }
     }
 
-    /// Requires: the bytes are those of [`Summary::encode`].
+    /// Decodes a summary. Requires: `bytes` was produced by [`Summary::encode`].
     pub(crate) fn decode(mut bytes: &[u8]) -> Summary {
         let bytes = &mut bytes;
         let [head] = take_array(bytes);

@@ -25,7 +25,7 @@ pub enum Verdict {
     /// The key has expired or is gone on both sides.
     Gone,
     Different(Difference),
-    /// The key was not compared, for this reason.
+    /// The key could not be compared. Contains the reason.
     Unknown(String),
 }
 
@@ -37,12 +37,12 @@ impl Verdict {
 
 #[derive(Clone, Copy, Default)]
 pub struct CompareRules {
-    /// The Unix time by the clock of each side.
+    /// The current Unix time according to each side's clock.
     pub now_ms: [i64; 2],
     pub tolerance_ms: u64,
 }
 
-/// Clock skew below this may be just measurement error.
+/// Clock skew below this threshold is ignored, because it may be measurement error.
 const SKEW_MS_MIN: u64 = 1000;
 
 impl CompareRules {
@@ -110,7 +110,7 @@ impl CompareRules {
     }
 }
 
-/// Returns the key without the fields that have expired, or `None` if nothing is left.
+/// Returns the summary without its expired fields, or `None` if the key or all of its fields have expired.
 fn unexpired(summary: &Summary, now_ms: i64) -> Option<Summary> {
     let mut left = summary.clone();
     for (hash, _) in left.details.timed.extract_if(.., |(_, at_ms)| *at_ms <= now_ms) {

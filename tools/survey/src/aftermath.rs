@@ -6,7 +6,7 @@ use std::io::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 struct InterruptMessages {
-    /// `None` if the command changes nothing, or the text has been printed.
+    /// The message to print on a signal. `None` if the command is read-only or the message was already printed.
     current: Option<String>,
     after_approval: Option<&'static str>,
 }
@@ -27,18 +27,18 @@ pub fn declare(after_approval: &'static str) {
     };
 }
 
-/// Notes that a plan is approved.
+/// Switches to the `after_approval` message. Call this once the user has approved the plan.
 pub fn begin() {
     let mut texts = texts();
     texts.current = texts.after_approval.map(str::to_owned);
 }
 
-/// Replaces the text, for a command that knows more about its state.
+/// Replaces the message, so that a command can describe its current state more precisely.
 pub fn set(text: impl Into<String>) {
     texts().current = Some(text.into());
 }
 
-/// Prints the text to stderr, at most once.
+/// Prints the message to stderr, at most once.
 pub fn print() {
     print_and(|| ());
 }
@@ -46,7 +46,7 @@ pub fn print() {
 /// Prints the message and runs `end_process`. Until that returns, the command cannot advance to a step that would
 /// invalidate the message.
 pub(crate) fn print_and(end_process: impl FnOnce()) {
-    // The lock is held meanwhile, so that no other thread ends the process too early.
+    // Hold the lock throughout, so that no other thread ends the process before the message is printed.
     let mut texts = texts();
     if let Some(text) = texts.current.take() {
         let _ = writeln!(std::io::stderr(), "Interrupted. {text}");

@@ -1,4 +1,4 @@
-//! Reads the clock and sleeps. No other file of this crate or of `admin` does.
+//! Clock access and sleeping. The rest of this crate and the `admin` crate use this module for both.
 #![allow(clippy::disallowed_methods, reason = "this is the adapter that reads the clock")]
 
 use crate::error::Error;
@@ -48,12 +48,14 @@ pub fn pause(ms: u64, interrupt: &Interrupt) -> Result<(), Error> {
     }
 }
 
-/// Sleeps between two checks of a condition. The pauses grow with the wait, so that a short wait stays short.
+/// Sleeps between two checks of a condition. The delay starts small and grows with the time since `start`, so a
+/// condition that is met quickly is noticed quickly.
 pub fn pause_since(start: Stopwatch, interrupt: &Interrupt) -> Result<(), Error> {
     pause((start.elapsed_ms() / 8).clamp(1, POLL_MS), interrupt)
 }
 
-/// Calls `done` repeatedly until it returns a value or an error. `condition` describes it in the timeout error.
+/// Calls `done` repeatedly until it returns a value or an error. `condition` describes the awaited state for the
+/// timeout error.
 pub fn wait_for<T>(
     condition: &str,
     timeout_ms: u64,
@@ -72,8 +74,8 @@ pub fn wait_for<T>(
     }
 }
 
-/// Calls `check` until it returns a value instead of a problem. The timeout error contains the last problem. The pauses
-/// grow with the time, up to `pause_max_ms`.
+/// Calls `check` until it returns `Ok`. The timeout error includes the last problem that `check` reported. The delay
+/// between calls grows with the elapsed time, up to `pause_max_ms`.
 pub fn wait_until_solved<T>(
     condition: &str,
     timeout_ms: u64,

@@ -1,11 +1,11 @@
-//! What one node says about its cluster.
+//! The state of a cluster as reported by one node.
 
 use super::link::{Link, count, field};
 use client::topology::{Node, View};
 use client::{Address, ClientError, Info, Value, printable};
 use std::collections::HashMap;
 
-/// The endpoint of a node that has no host name, with `cluster-preferred-endpoint-type hostname`.
+/// The endpoint reported for a node without a hostname when `cluster-preferred-endpoint-type` is `hostname`.
 pub(crate) const NO_HOSTNAME: &str = "?";
 
 /// CLUSTER SLOTS is skipped if there are more slot ranges than this, because it repeats a shard's nodes for every
@@ -21,9 +21,10 @@ pub struct ClusterView {
     pub addresses: String,
     /// `INFO bus`, which only Balas has.
     pub bus: Info,
-    /// The node is known to listen only on loopback addresses.
+    /// Whether the node is known to listen only on loopback addresses.
     pub is_loopback_only: bool,
-    /// The addresses that this node gives to clients, by the IDs of the masters. Empty without CLUSTER SLOTS.
+    /// The master addresses that this node advertises to clients, keyed by node ID. Empty if CLUSTER SLOTS was skipped
+    /// or refused.
     pub endpoints: HashMap<String, Address>,
     /// The node IDs in each shard. Fetched only if a master has been replaced, because CLUSTER NODES does not show its
     /// successor.
@@ -64,7 +65,7 @@ impl ClusterView {
         {
             self.bus = Info::parse(&reply.text());
         }
-        // Only a node that knows others redirects clients.
+        // Skip CLUSTER SLOTS on a node that knows no other nodes, because it never redirects clients.
         let ranges: usize = self.view.nodes.iter().map(|node| node.slots.len()).sum();
         if self.view.nodes.len() > 1
             && ranges <= RANGES_MAX
@@ -93,7 +94,7 @@ impl ClusterView {
         Address::new(if is_alias { &master.address.host } else { &given.host }, given.port)
     }
 
-    /// Returns the master with slots in the shard of `node`.
+    /// Returns the master that owns the slots of `node`'s shard.
     pub fn owner_in_shard_of(&self, node: &Node) -> Option<&Node> {
         let shard = self.shards.iter().find(|ids| ids.contains(&node.id))?;
         shard.iter().filter_map(|id| self.view.by_id(id)).find(|other| !other.slots.is_empty())

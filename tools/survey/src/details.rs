@@ -1,4 +1,4 @@
-//! The parts of an overview that are collected only on request, because they cost the nodes more.
+//! The parts of a deployment overview that are collected only on request, because they put more load on the nodes.
 
 use serde::Serialize;
 
@@ -22,14 +22,14 @@ pub struct Request {
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct DetailTable<Row> {
     pub rows: Vec<Row>,
-    /// Sentences that say what is missing, and why.
+    /// User-facing notes that explain which data is missing, and why.
     pub notes: Vec<String>,
 }
 
 /// One command's statistics, summed over all nodes. Rates are `None` in the first poll that requests them.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct CommandRow {
-    /// Such as `get` or `client|list`.
+    /// The command name, such as `get` or `client|list`.
     pub name: String,
     /// Whether this is one of the [`MONITORING_COMMANDS`](crate::MONITORING_COMMANDS), regardless of which client sent
     /// it.
@@ -37,7 +37,7 @@ pub struct CommandRow {
     /// The number of calls since the nodes started.
     pub calls: u64,
     pub calls_per_s: Option<f64>,
-    /// Calls that were rejected or have failed.
+    /// The rate of rejected and failed calls.
     pub errors_per_s: Option<f64>,
     /// The CPU time spent in this command, in cores.
     pub cpu: Option<f64>,
@@ -72,7 +72,7 @@ pub struct SlowRow {
     pub id: u64,
     pub unix_s: u64,
     pub duration_us: u64,
-    /// The command with the beginning of its arguments.
+    /// The command and its arguments, truncated if long.
     pub command: String,
     pub client_address: String,
     pub client_name: String,

@@ -23,7 +23,7 @@ pub enum Error {
     /// The user has declined the plan.
     #[error("nothing has changed. Answer 'yes' or pass --yes")]
     Declined,
-    /// The options forbid a loss, or the user has declined a part of the work.
+    /// Continuing would cause a loss that the command-line options do not allow, or the user declined one of the steps.
     #[error("{0}")]
     NotApproved(String),
     /// A node is in a transient state, such as a failover.
@@ -35,14 +35,14 @@ pub enum Error {
     /// Keys exist on both sides of a migration, with different values.
     #[error("{from} and {to} have different values for {}", plural(keys.len(), "key"))]
     Conflict { from: Address, to: Address, keys: Vec<Vec<u8>> },
-    /// An atomic migration has ended without a change. `witness` is the node that gives the reason.
+    /// An atomic slot migration failed without moving any slots. `witness` is the node that reported `reason`.
     #[error(
         "the migration from {from} to {to} failed, and its slots have not moved. {witness} reports: {reason}"
     )]
     Migration { from: Address, to: Address, witness: Address, reason: String },
     #[error("port {port} is in use by another process. {advice}")]
     PortTaken { port: u16, advice: String },
-    /// `output` is the output and the log of the process since its start.
+    /// A node failed to start. `output` contains everything that the process printed or logged.
     #[error("the node on port {port} did not start{}", indented(output))]
     DidNotStart { port: u16, output: String },
     #[error("cannot {action} {}: {source}", path.display())]

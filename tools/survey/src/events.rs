@@ -11,17 +11,17 @@ use std::collections::{HashMap, VecDeque};
 
 const EVENTS_MAX: usize = 100;
 
-/// Older events are not shown, so a time of day is unambiguous.
+/// The maximum age at which a past event is added. It is less than 24 hours, so that a time of day is unambiguous.
 const AGE_MAX_MS: u64 = 23 * 3_600_000;
 
-/// Nodes that have started within this time share an event.
+/// Nodes that started within this interval of each other are reported in a single event.
 const TOGETHER_MS: u64 = 60_000;
 
-/// A node in the last overview.
+/// A node as of the previous poll.
 struct PreviousNode {
     /// The node, which keeps its previous state while a query is pending.
     node: Node,
-    /// The address of the first node of its shard.
+    /// The address of the first node in this node's shard, normally the master.
     master: String,
     /// The last run ID that the node reported.
     run_id: Option<String>,
@@ -34,7 +34,7 @@ pub(crate) struct Events {
 }
 
 impl Events {
-    /// Returns all events, the latest first.
+    /// Records the changes since the previous poll and returns all events, newest first.
     pub(crate) fn update(&mut self, overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Event> {
         let servers = overview.shards.iter().flat_map(|s| s.nodes.iter().map(|node| (node, &s.nodes[0])));
         let nodes = servers.chain(overview.sentinels.iter().map(|node| (node, node)));
@@ -99,7 +99,7 @@ impl Events {
     }
 }
 
-/// Returns the age and the description of the last failover in which a node has become the master.
+/// Returns the age in milliseconds and a description of the last failover that promoted this node.
 fn last_failover(sample: &Sample) -> Option<(u64, String)> {
     let seconds = sample.dashboard.number("last_failover_duration_ms")? as f64 / 1000.0;
     let change = format!("has become master after a failover that took {seconds:.1} s");

@@ -11,7 +11,7 @@ use super::{migrations, rules};
 use crate::table;
 use client::{Address, Info, MasterLink, printable};
 
-/// Returns the overview without the time, the events, and the parts that are collected on request.
+/// Builds the overview, except for its timestamp, events and optional details.
 pub(crate) fn overview(
     layout: &Layout,
     targets: &Targets,
@@ -47,15 +47,15 @@ fn shard(found: &Shard<Member>, targets: &Targets, now_ms: u64) -> Shard {
     Shard { number: found.number, name: found.name.clone(), slots: found.slots.clone(), nodes }
 }
 
-/// Derives each replica's status from its master's in-sync set. Stock replicas and those outside a cluster do not know
-/// their own status.
+/// Derives each replica's status from its master's in-sync set. Redis and Valkey replicas, and replicas that are not in
+/// cluster mode, do not know their own status.
 fn mark_members(nodes: &mut [Node]) {
     let [Node { role: Role::Master, in_sync: Some(master), .. }, replicas @ ..] = nodes else { return };
     if master.status == InSyncStatus::Off {
         return;
     }
-    // Mark unlisted replicas as outside only if every listed ID was matched. Outside a cluster, the master may list a
-    // replica under a different address.
+    // Mark unlisted replicas as `Outside` only if every ID in the set matches a known replica. Without cluster mode,
+    // the master may list a replica under a different address.
     let knows_all = master.set.iter().all(|id| replicas.iter().any(|replica| replica.id == *id));
     for replica in replicas {
         let is_listed = master.set.contains(&replica.id);

@@ -13,9 +13,9 @@ pub struct InSync {
     pub status: InSyncStatus,
     /// The replicas in the set: their IDs in a cluster, and otherwise their addresses.
     pub set: Vec<String>,
-    /// Why acknowledged writes can be lost, or why the shard waits.
+    /// A warning that explains why acknowledged writes could be lost, or why the shard is blocked.
     pub warning: Option<String>,
-    /// The bytes of the replication stream that not all in-sync replicas have acknowledged.
+    /// The number of replication stream bytes that at least one in-sync replica has yet to acknowledge.
     pub uncommitted_bytes: u64,
     /// The number of clients whose replies are waiting for those acknowledgments.
     pub uncommitted_clients: u64,
@@ -44,7 +44,7 @@ pub enum InSyncStatus {
     /// The shard is asynchronous.
     #[default]
     Off,
-    /// A master with replicas in its set.
+    /// A master with at least one in-sync replica.
     Replicated,
     /// A master that acknowledges writes without a replica.
     Alone,
@@ -59,7 +59,7 @@ pub enum InSyncStatus {
 }
 
 impl InSyncStatus {
-    /// Returns the value of `in_sync_status`.
+    /// Returns the status as it appears in the INFO field `in_sync_status`.
     pub fn name(self) -> &'static str {
         match self {
             InSyncStatus::Off => "off",

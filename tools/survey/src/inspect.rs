@@ -12,7 +12,7 @@ pub const KEY_TRACKING_S: u64 = 10;
 /// The maximum number of rows in a table, both per node and in total.
 pub(crate) const ROWS_MAX: usize = 500;
 
-/// With more clients, CLIENT LIST would stop a node for too long.
+/// CLIENT LIST is skipped above this many clients, because it would block the node for too long.
 const CLIENTS_MAX: u64 = 20_000;
 
 /// The delay between CLIENT LIST calls, per connected client. This keeps the load on the node constant.
@@ -21,7 +21,8 @@ const PAUSE_PER_CLIENT_MS: u64 = 1;
 /// The time between two requests for the counters of all slots.
 const SLOTS_PAUSE_MS: u64 = 3000;
 
-/// How long counters are kept without being requested. Different dashboard pages request different details.
+/// How long counters are retained once they are no longer requested. They are not dropped immediately, because
+/// different dashboard pages request different details.
 pub(crate) const UNREQUESTED_MS: u64 = 15_000;
 
 /// The maximum length of a name, key or command.
@@ -29,7 +30,7 @@ const TEXT_BYTES_MAX: usize = 256;
 
 type Rows<Row> = Result<DetailTable<Row>, ClientError>;
 
-/// The parts that were asked for.
+/// One node's details. A field is `None` if it was not requested.
 #[derive(Clone, Default)]
 pub struct NodeDetails {
     pub clients: Option<DetailTable<ClientRow>>,
@@ -77,7 +78,8 @@ impl Inspector {
         })
     }
 
-    /// Reads CLIENT LIST. The next delay is based on the reply, because `connected` is 0 if INFO is denied.
+    /// Reads CLIENT LIST. The delay until the next call is based on the number of clients in the reply, because
+    /// `connected` is 0 if INFO is denied.
     fn read_clients(&mut self, link: &mut Link, connected: u64) -> Result<(), ClientError> {
         if connected > CLIENTS_MAX {
             self.clients = missing(format!(
@@ -122,7 +124,7 @@ impl Inspector {
                 "only keys are counted. For more, run CONFIG SET cluster-slot-stats-enabled yes".into(),
             );
         }
-        // The first rates should appear soon.
+        // Rates need two samples, so shorten the delay after the first sample.
         self.slots_due_ms = now_ms + if self.slots.is_some() { SLOTS_PAUSE_MS } else { SLOTS_PAUSE_MS / 10 };
         self.slots = Some((now_ms, counters));
         Ok(part)
@@ -250,7 +252,7 @@ fn slot_rows(counters: &SlotCounters, now_ms: u64, earlier: Option<&(u64, SlotCo
     rows
 }
 
-/// The order of hot slots: by CPU time, then by traffic, then by keys.
+/// Returns the sort key for hot slots: CPU time, then traffic, then key count.
 pub(crate) fn heat(row: &SlotRow) -> (u64, u64, u64) {
     let traffic = row.net_in_bytes_per_s.unwrap_or(0.0) + row.net_out_bytes_per_s.unwrap_or(0.0);
     ((row.cpu.unwrap_or(0.0) * 1e9) as u64, traffic as u64, row.keys)

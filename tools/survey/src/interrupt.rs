@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 static IS_CAUGHT: AtomicBool = AtomicBool::new(false);
 static HAS_SIGNAL: AtomicBool = AtomicBool::new(false);
 
-/// The number of signals so far. Functions that wait must check it, and return after the first signal.
+/// A shared count of the signals received. Blocking functions must poll it and return after the first signal.
 #[derive(Clone, Default)]
 pub struct Interrupt(Arc<ReceivedSignals>);
 
@@ -78,6 +78,6 @@ fn take_over(signals: impl Iterator<Item = i32>) -> Result<Signals, Error> {
 }
 
 fn end_process(signal: i32) {
-    // This fails only for an unknown signal.
+    // Ignore the result: the call fails only for an unknown signal.
     aftermath::print_and(|| drop(signal_hook::low_level::emulate_default_handler(signal)));
 }

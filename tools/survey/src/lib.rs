@@ -83,11 +83,11 @@ pub use probe::Scope;
 pub use rates::{MONITORING_COMMANDS, REDIRECTS};
 pub use rules::node::NEARLY_FULL;
 
-/// The time for a node to accept a connection or to reply to a live survey.
+/// The connect and IO timeout for a live (continuously polling) survey.
 const TIMEOUT: Option<Duration> = Some(Duration::from_secs(3));
 
-/// The nodes that can be reached from one address: a master with its replicas, a cluster, or Sentinels with the
-/// servers that they monitor.
+/// Discovers and polls the nodes that are reachable from one address, the *seed*: a master with its replicas, a
+/// cluster, or Sentinels with the servers that they monitor.
 pub struct Survey {
     seed: Address,
     scope: Scope,
@@ -102,7 +102,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Uses the same login for all nodes. Connects with the first poll.
+    /// Creates a survey that uses the same credentials for all nodes. It does not connect until the first poll.
     pub fn new(seed: Address, auth: Auth) -> Survey {
         Survey::with_logins(seed, Logins::same(&auth))
     }
@@ -147,7 +147,7 @@ impl Survey {
         self.targets.values_mut().for_each(Target::request_key_tracking);
     }
 
-    /// Returns why the last query to the first address has failed.
+    /// Returns the error from the last query to the seed, if any.
     pub fn seed_error(&self) -> Option<&ClientError> {
         match self.targets.get(&self.seed)?.failure()? {
             Failure::Error(error) => Some(error),
@@ -180,7 +180,8 @@ impl Survey {
         }
     }
 
-    /// Sends a query to each node that is not in `asked`, and adds it. Returns the nodes that are worth waiting for.
+    /// Queries each node that is not yet in `asked`, and adds the node to that set. Returns the nodes to wait for,
+    /// which excludes those whose last query failed.
     fn ask(&mut self, request: &Request, asked: &mut BTreeSet<Address>) -> BTreeSet<Address> {
         let members =
             self.layout.members().filter_map(|member| Some((member.target.as_ref()?, Some(member))));
@@ -217,7 +218,7 @@ impl Survey {
         awaited
     }
 
-    /// Takes the answers that have arrived, and waits for those of `awaited`.
+    /// Collects the replies that have arrived, and waits for the nodes in `awaited` until the deadline.
     fn receive(&mut self, mut awaited: BTreeSet<Address>, deadline_ms: u64) {
         loop {
             let left_ms = deadline_ms.saturating_sub(self.clock.elapsed_ms());
@@ -257,7 +258,7 @@ fn logins_for(logins: &Logins, scope: Scope, is_seed: bool, member: Option<&Memb
         return vec![sentinels];
     }
     if is_seed && servers.command() != sentinels.command() {
-        // A password for Sentinels suggests that the seed is one.
+        // A separate Sentinel password suggests that the seed is a Sentinel, so try that login first.
         let has_own_password = servers.password != sentinels.password;
         return if has_own_password { vec![sentinels, servers] } else { vec![servers, sentinels] };
     }

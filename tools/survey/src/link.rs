@@ -39,11 +39,11 @@ impl WaitTimer {
 #[derive(Clone, Debug)]
 pub struct Refusal {
     pub is_denied: bool,
-    /// A sentence that names the command.
+    /// A user-facing explanation that includes the command name.
     pub reason: String,
 }
 
-/// The result of an optional command. The outer error ends the connection, and the inner one does not.
+/// The result of an optional command. The outer error is fatal to the connection; a `Refusal` leaves it usable.
 pub(crate) type OptionalReply<T> = Result<Result<T, Refusal>, ClientError>;
 
 pub struct Link {
@@ -63,7 +63,7 @@ pub struct Link {
     pub client_id: Option<u64>,
     /// The number of commands that the node has run for this link.
     pub commands: u64,
-    /// The error replies to this link, by their codes.
+    /// The number of error replies received on this link, by error code.
     pub errors: BTreeMap<String, u64>,
 }
 
@@ -134,9 +134,9 @@ impl Link {
         result
     }
 
-    /// Connects, and gives the connection its name.
+    /// Connects and sets the client name.
     pub fn greet(&mut self) -> Result<(), ClientError> {
-        // Unlike CLIENT SETNAME, this is allowed for every user.
+        // Use HELLO because, unlike CLIENT SETNAME, every user may run it.
         self.client_id =
             match self.with_client(|client| client.call(&["HELLO", "2", "SETNAME", CLIENT_NAME]))? {
                 Ok(hello) => field(&hello, "id").and_then(count),
@@ -167,8 +167,8 @@ impl Link {
         Ok(Info::parse(&self.call(args)?.text()))
     }
 
-    /// Like [`Link::call`], for a command that the node may lack or the user may not run. After such a refusal, the
-    /// command is not sent for a while.
+    /// Like [`Link::call`], for a command that may be unsupported or denied. Such a refusal is cached for a while, so
+    /// that the command is not resent on every poll.
     ///
     /// Requires: the link is connected. Otherwise, an authentication error would be cached as a rejection of this
     /// command.
@@ -229,7 +229,7 @@ impl Refusal {
     }
 }
 
-/// Returns the names and values of a reply that is a map.
+/// Iterates over the key-value pairs of a map reply.
 pub(crate) fn pairs(reply: &Value) -> impl Iterator<Item = (&Value, &Value)> {
     reply.items().chunks_exact(2).map(|pair| (&pair[0], &pair[1]))
 }

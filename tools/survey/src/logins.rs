@@ -2,7 +2,7 @@
 
 use client::Auth;
 
-/// The passwords, users and certificates for both kinds of nodes.
+/// The usernames, passwords and certificates for servers and for Sentinels.
 #[derive(Clone)]
 pub struct Logins {
     pub servers: Auth,

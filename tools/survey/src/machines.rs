@@ -31,7 +31,7 @@ fn machine(node: &Node) -> &str {
     &node.address.host
 }
 
-/// Returns the number of masters on each machine of the shards.
+/// Counts the `masters` on each machine that hosts a node of `shards`.
 pub fn masters_per_machine<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> BTreeMap<&'a str, usize> {
     let nodes = shards.iter().flat_map(|shard| shard.replicas.iter().copied().chain([shard.master]));
     let mut counts: BTreeMap<&str, usize> = nodes.map(|node| (machine(node), 0)).collect();
@@ -51,8 +51,8 @@ pub fn spread<'a>(shards: &[Shard<'a>]) -> Vec<&'a Node> {
     }
 }
 
-/// Returns the shortest chain of failovers that takes a master from the machine `from`, and adds one to a machine with
-/// at least two fewer. The machines between them lose one and get one.
+/// Returns the shortest chain of failovers that shifts one master role from the machine `from` to a machine with at
+/// least two fewer masters. Each intermediate machine loses one master and gains another.
 fn rebalancing_chain<'a>(
     shards: &[Shard<'a>],
     masters: &[&'a Node],
@@ -79,14 +79,15 @@ fn rebalancing_chain<'a>(
     None
 }
 
-/// Returns a machine whose loss leaves no majority of the masters, with the number of its masters.
+/// Returns a machine whose failure would leave the cluster without a majority of masters, and the number of masters on
+/// that machine.
 fn critical_machine<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> Option<(&'a str, usize)> {
     let (host, count) = masters_per_machine(shards, masters).into_iter().max_by_key(|(_, count)| *count)?;
     (!is_majority(masters.len() - count, masters.len())).then_some((host, count))
 }
 
-/// Returns a sentence for each way in which the loss of one machine would stop the cluster, or lose keys. A cluster on
-/// one loopback address has none, because it is not meant to survive that.
+/// Returns a warning for each way in which a single machine failure could stop the cluster or lose keys. A cluster that
+/// runs entirely on one loopback address gets no warnings, because it is not meant to survive a machine failure.
 pub fn warnings(view: &View) -> Vec<String> {
     let shards = shards(view);
     let masters: Vec<&Node> = shards.iter().map(|shard| shard.master).collect();
@@ -147,7 +148,7 @@ fn without_successor(view: &View, shards: &[Shard<'_>]) -> Vec<String> {
     warnings
 }
 
-/// Whether only this machine reaches the addresses of `bind`.
+/// Whether `bind` lists only loopback addresses.
 pub fn is_loopback(bind: &str) -> bool {
     let mut names = bind.split_whitespace().map(|name| name.trim_start_matches('-'));
     names.all(|name| name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()))

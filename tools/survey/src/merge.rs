@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The note shown for a node whose latest reply was to a different request.
 const PENDING: &str = "waiting for the reply";
 
-/// The addresses of the chosen nodes, with their samples if they answer.
+/// The nodes whose details were requested: each node's address and, if it is responding, its latest sample.
 type Sources<'a> = [(String, Option<&'a Sample>)];
 
 pub(crate) fn add_details(overview: &mut Overview, request: &Request, layout: &Layout, targets: &Targets) {
@@ -55,7 +55,7 @@ impl<Row> DetailTable<Row> {
     }
 }
 
-/// Joins the notes of nodes, and adds one about the nodes that do not answer.
+/// Merges identical notes from different nodes, and adds a note that lists the unresponsive nodes.
 fn sentences<'a>(mut notes: Vec<(&'a str, &'a String)>, sources: &'a Sources) -> Vec<String> {
     notes.extend(
         sources.iter().filter(|(_, sample)| sample.is_none()).map(|(address, _)| ("no answer", address)),

@@ -1,4 +1,4 @@
-//! What nodes say about their atomic slot migrations.
+//! Parses the status that nodes report for their atomic slot migrations.
 
 use client::topology::SlotRange;
 use client::{Info, Value, attribute, printable};
@@ -6,8 +6,8 @@ use client::{Info, Value, attribute, printable};
 /// The state in which the source has given up the slots, and neither node serves them.
 pub const GRANTED: &str = "failover-granted";
 
-/// An entry of CLUSTER GETSLOTMIGRATIONS. Both nodes list a migration under the same name. Its texts have no control
-/// characters.
+/// An entry of CLUSTER GETSLOTMIGRATIONS. The source and target list a migration under the same name. The string fields
+/// contain no control characters.
 #[derive(Clone, Default, Debug)]
 pub struct Entry {
     pub name: String,
@@ -18,7 +18,7 @@ pub struct Entry {
     pub state: String,
     /// Why the migration has failed.
     pub message: String,
-    /// When the state has last changed, by the clock of the node.
+    /// The time of the last state change, according to the node's clock.
     pub updated_unix_s: Option<u64>,
 }
 
@@ -45,7 +45,7 @@ impl Entry {
         !matches!(self.state.as_str(), "success" | "failed" | "cancelled")
     }
 
-    /// Whether the source holds back commands for the slots, until the target has taken them.
+    /// Whether the source is pausing commands for the slots until the target takes ownership.
     pub fn is_handing_over(&self) -> bool {
         matches!(self.state.as_str(), "failover-paused" | GRANTED)
     }
@@ -55,7 +55,7 @@ impl Entry {
     }
 }
 
-/// A line `slot_migrationN` of INFO. Only Balas has these, one for each running migration.
+/// A `slot_migrationN` line from INFO. Only Balas reports these lines, one per running migration.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Progress {
     pub name: String,
@@ -63,7 +63,7 @@ pub struct Progress {
     pub peer: String,
     pub state: String,
     pub slots: usize,
-    /// The keys that have been sent, or have arrived.
+    /// The number of keys sent (on the source) or received (on the target).
     pub keys: u64,
     /// The total number of keys, which only the source knows.
     pub keys_total: Option<u64>,

@@ -8,10 +8,10 @@ use crate::migration::{GRANTED, Progress};
 use crate::table::plural;
 use std::collections::BTreeMap;
 
-/// A handover normally takes milliseconds. One that lasts this long is stuck waiting for a node.
+/// A slot handover that takes longer than this is considered stuck waiting for a node. It normally takes milliseconds.
 const HAND_OVER_S_MAX: u64 = 3;
 
-/// Returns the running migrations, in the order of their sources and targets.
+/// Returns the running migrations, sorted by source and then by target.
 pub(crate) fn running(layout: &Layout, targets: &Targets) -> Vec<Migration> {
     let address =
         |id: &str| layout.view.view.by_id(id).map_or(id.to_owned(), |node| node.address.to_string());
@@ -63,7 +63,7 @@ fn add_reports(
     }
 }
 
-/// Returns a sentence for each migration whose slots no node serves, because their hand-over does not end.
+/// Returns a message for each migration that is stuck in the handover, leaving its slots unserved.
 pub(crate) fn problems(layout: &Layout, targets: &Targets) -> Vec<String> {
     let silent = layout.members().filter(|member| member.sample(targets).is_none());
     let silent: Vec<String> = silent.map(|member| member.address.to_string()).collect();

@@ -9,7 +9,7 @@ pub struct RequiredCommand {
     /// The command name, including any subcommand.
     pub name: &'static str,
     arguments: &'static [&'static str],
-    /// Only SENTINEL FAILOVER … COORDINATED needs it.
+    /// Whether the command is needed only for SENTINEL FAILOVER … COORDINATED.
     pub is_for_handover: bool,
 }
 
@@ -40,7 +40,7 @@ const SENTINEL_COMMANDS: &[RequiredCommand] = &[
 ];
 
 impl RequiredCommand {
-    /// Returns the name that `rename-command` takes.
+    /// Returns the command name without its subcommand, as used by `rename-command`.
     pub fn command(&self) -> &'static str {
         self.name.split(' ').next().unwrap_or(self.name)
     }
@@ -49,14 +49,14 @@ impl RequiredCommand {
 /// Why a node would refuse a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RejectionReason {
-    /// The ACL user that the Sentinels connect as, named here, lacks permission.
+    /// The Sentinels' ACL user lacks permission. Contains the username.
     Denied(String),
     Removed,
-    /// The node does not know the name, but may have the command under another one.
+    /// The node does not recognize the command, which may have been renamed.
     Renamed,
 }
 
-/// The result for one node.
+/// The result of checking the required commands on one node.
 #[derive(Clone, Default)]
 pub struct CommandCheck {
     pub unmet: Vec<(&'static RequiredCommand, RejectionReason)>,
@@ -72,7 +72,7 @@ impl CommandCheck {
         let clients = clients.text();
         let mut users = users_of(&clients, |name| name.starts_with("sentinel-") && name.ends_with("-pubsub"));
         if users.is_empty() {
-            // Sentinels that may not run CLIENT SETNAME connect without a name.
+            // Look among the unnamed clients, because a Sentinel that is denied CLIENT SETNAME has no name.
             for user in users_of(&clients, str::is_empty) {
                 let mut may_run = |need| needs.may_run(link, &user, &need);
                 if may_run(need("CLIENT SETNAME", &["name"]))? == Some(false)
@@ -123,7 +123,8 @@ impl CommandCheck {
         let listed =
             listed.map(|list| Vec::from_iter(list.items().iter().map(|name| name.text().to_uppercase())));
         for need in SERVER_COMMANDS.iter().filter(|need| unknown.contains(&need.command())) {
-            // Redis lists a renamed command under its original name. Balas lists the new one, with the usual subcommands.
+            // Use COMMAND LIST to tell removed commands from renamed ones. Redis lists a renamed command under its
+            // original name. Balas lists the new name, with the subcommand names unchanged.
             let is_removed = listed.as_ref().is_some_and(|listed| match need.name.split_once(' ') {
                 Some((_, subcommand)) => !listed.iter().any(|name| name.ends_with(&format!("|{subcommand}"))),
                 None => !info.is_balas() && !listed.iter().any(|name| name == need.name),

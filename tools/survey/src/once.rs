@@ -27,8 +27,8 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Whether any node has ever rejected a client or evicted a key. A second poll is needed to see whether it still
-    /// does.
+    /// Whether any node has ever returned an error, rejected a connection or evicted a key. If so, a second poll is
+    /// needed to tell whether this is still happening.
     pub fn needs_rates(&self) -> bool {
         let has_counted = |info: &Info| {
             error_counts(info).next().is_some()
@@ -39,7 +39,8 @@ impl Survey {
         self.targets.values().filter_map(Target::current).any(|sample| has_counted(&sample.info))
     }
 
-    /// Asks again after a moment, so that there are rates. Does not wait a second time for nodes that have not answered.
+    /// Polls again after a short delay, so that rates can be computed. Does not wait for nodes that failed to answer
+    /// the first poll.
     pub fn again(mut self) -> Result<Survey, Error> {
         pause(INTERVAL_MIN_MS, &Interrupt::default())?;
         self.targets.values_mut().for_each(Target::forget_answer);
@@ -49,8 +50,8 @@ impl Survey {
         Ok(self)
     }
 
-    /// Like [`Survey::of_sentinels`] for all Sentinels, with the recent errors and evictions of the servers. Also
-    /// returns the problems of their setups.
+    /// Like [`Survey::of_sentinels`], but always polls all Sentinels and measures the servers' error and eviction
+    /// rates. Also returns any configuration problems.
     pub fn of_sentinels_with_rates(
         seed: &Address,
         logins: &Logins,
@@ -72,7 +73,7 @@ impl Survey {
         Ok((survey.overview(&Request::default()), survey.layout.doubt))
     }
 
-    /// Surveys a standalone server, with its recent errors and evictions.
+    /// Polls a standalone server, twice if necessary to measure its error and eviction rates.
     pub fn of_server(address: &Address, auth: &Auth) -> Result<Survey, Error> {
         let survey = Survey::take(address, Logins::same(auth), Scope::Live)?;
         if survey.needs_rates() { survey.again() } else { Ok(survey) }
@@ -85,18 +86,18 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Returns the CLUSTER NODES of the first node.
+    /// Returns the seed node's CLUSTER NODES view.
     pub fn view(&self) -> &View {
         &self.layout.view.view
     }
 
-    /// Returns the CLUSTER NODES of the node at an address.
+    /// Returns the CLUSTER NODES view of the node at `address`.
     pub fn view_at(&self, address: &Address) -> Result<&View, Error> {
         let view = answer(&self.targets, address)?.view.as_ref();
         view.map(|own| &own.view).ok_or_else(|| Error::invalid_view(address))
     }
 
-    /// Returns the answers of a node of the cluster, if they are complete.
+    /// Returns a cluster node's replies, or an error if they are incomplete.
     pub fn sample(&self, node: &Node) -> Result<&Sample, Error> {
         self.view_at(&node.address)?;
         let sample: &Sample = answer(&self.targets, &node.address)?;

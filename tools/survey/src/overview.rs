@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 pub struct Overview {
     pub kind: Kind,
     pub unix_ms: u64,
-    /// In the order of their slots or names.
+    /// The shards, sorted by first slot or by name.
     pub shards: Vec<Shard>,
     pub sentinels: Vec<Node>,
-    /// The most severe come first.
+    /// The problems found, most severe first.
     pub problems: Vec<Problem>,
     /// The changes that this survey has observed, plus earlier ones reported by the nodes, newest first.
     pub events: Vec<Event>,
@@ -41,7 +41,7 @@ impl Overview {
         self.shards.iter().flat_map(|shard| &shard.nodes)
     }
 
-    /// Returns the severity of the worst problem of one of these nodes, without notes.
+    /// Returns the severity of the worst problem that affects any of `nodes`, ignoring `Severity::Note`.
     pub fn worst_problem(&self, nodes: &[Node]) -> Option<Severity> {
         let concerns = |problem: &&Problem| nodes.iter().any(|node| problem.nodes.contains(&node.address));
         let severities = self.problems.iter().filter(concerns).map(|problem| problem.severity);
@@ -57,7 +57,8 @@ impl Overview {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// The first node has never answered. It is the only node of the only shard.
+    /// The seed (the node where discovery starts) has never answered. The overview has one shard, containing only that
+    /// node.
     #[default]
     Unknown,
     Standalone,
@@ -72,9 +73,9 @@ pub struct Shard<N = Node> {
     pub number: usize,
     /// The name under which Sentinels monitor the master.
     pub name: Option<String>,
-    /// Empty outside a cluster.
+    /// The shard's slot ranges. Empty outside cluster mode.
     pub slots: Vec<SlotRange>,
-    /// The master comes first, if it is known.
+    /// The shard's nodes, starting with the master if it is known.
     pub nodes: Vec<N>,
 }
 
@@ -86,27 +87,28 @@ impl Shard {
 
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct Node {
-    /// The ID in a cluster. Otherwise, the address.
+    /// The node ID in cluster mode, or the address otherwise.
     pub id: String,
     /// `HOST:PORT`
     pub address: String,
-    /// The address used to query the node, or `None` if none reaches it. The seed may be unreachable at its announced
-    /// address.
+    /// The address used to query the node, or `None` if there is no usable address. This can differ from `address` for
+    /// the seed, which may be unreachable at its announced address.
     #[serde(skip)]
     pub target: Option<Address>,
     pub role: Role,
     pub state: State,
     /// Why the state is not `Up`, or why there are no metrics.
     pub reason: Option<String>,
-    /// The node has never answered the survey, but its cluster sees no failure. It may be behind NAT.
+    /// Whether the node has never answered the survey even though its cluster considers it healthy, for example because
+    /// it is behind NAT.
     pub is_up_for_others: bool,
     /// The program and its version, such as `Redis 7.2.6`.
     pub version: Option<String>,
-    /// The URL of its dashboard, if it has an HTTP port.
+    /// The node's dashboard URL, if it has an HTTP port.
     pub dashboard: Option<String>,
     #[serde(rename = "figures")]
     pub metrics: Metrics,
-    /// `None` if the node and its shard are asynchronous, as far as that is known.
+    /// The synchronous replication state, or `None` if neither the node nor its shard is known to be synchronous.
     pub in_sync: Option<InSync>,
 }
 
@@ -123,7 +125,7 @@ pub enum Role {
 #[serde(rename_all = "snake_case")]
 pub enum State {
     Up,
-    /// The node was found a moment ago, and its first answer is not late yet.
+    /// The node was just discovered, and its first reply is pending but not yet overdue.
     #[default]
     Connecting,
     /// The replica is receiving a full sync.
@@ -167,20 +169,20 @@ impl State {
     }
 }
 
-/// A node's metrics. Each is `None` if unknown, as all are while the node is unreachable. Rates, the hit rate and p99
+/// A node's metrics. Unknown values are `None`, for example while the node is unreachable. Rates, the hit rate and p99
 /// cover the interval between the last two replies.
 #[derive(Clone, Default, PartialEq, Debug, Serialize)]
 pub struct Metrics {
     pub uptime_s: Option<u64>,
     pub memory_bytes: Option<u64>,
-    /// `None` without a limit.
+    /// The memory limit, or `None` if there is no limit.
     pub maxmemory_bytes: Option<u64>,
     pub maxmemory_policy: Option<String>,
-    /// `None` if the node neither compresses strings nor has compressed ones.
+    /// The bytes saved by string compression. `None` if compression is off and no compressed strings remain.
     pub compression_saved_bytes: Option<u64>,
     pub keys: Option<u64>,
     pub clients: Option<u64>,
-    /// `clients` without monitoring and the link to the master.
+    /// The number of clients, excluding monitoring connections and the link to the master.
     pub application_clients: Option<u64>,
     pub blocked_clients: Option<u64>,
     /// The time since the last RDB save, or since startup.
@@ -195,7 +197,7 @@ pub struct Metrics {
     pub ops_per_s: Option<f64>,
     pub hits_per_s: Option<f64>,
     pub misses_per_s: Option<f64>,
-    /// From 0 to 1. `None` if no key was read.
+    /// The fraction of key lookups that were hits, from 0 to 1. `None` if no key was read.
     pub hit_rate: Option<f64>,
     pub net_in_bytes_per_s: Option<f64>,
     pub net_out_bytes_per_s: Option<f64>,
@@ -217,7 +219,7 @@ impl Metrics {
     }
 }
 
-/// The sums over the nodes that answer. Keys and memory are those of the masters.
+/// Metrics aggregated over the responding nodes. Keys and memory are counted on masters only.
 #[derive(Clone, Default, PartialEq, Debug, Serialize)]
 pub struct Totals {
     /// Whether any master's metrics are missing.
@@ -225,9 +227,9 @@ pub struct Totals {
     pub keys: u64,
     pub memory_bytes: u64,
     pub clients: u64,
-    /// A write counts on the master and on each replica.
+    /// The total command rate. A write is counted on the master and again on each replica.
     pub ops_per_s: f64,
-    /// The part of `ops_per_s` that runs on replicas, if any reports it.
+    /// The replicas' share of `ops_per_s`, or `None` if no replica reports a rate.
     #[serde(skip)]
     pub replica_ops_per_s: Option<f64>,
     pub hit_rate: Option<f64>,
@@ -237,7 +239,7 @@ pub struct Totals {
     pub evictions_per_s: f64,
     /// The p99 latency of the slowest node.
     pub p99_us: Option<u64>,
-    /// The share of `maxmemory` on the fullest master.
+    /// The highest fraction of `maxmemory` in use on any master.
     pub memory_share: Option<f64>,
     /// The CPU usage of the busiest node.
     pub cpu: Option<f64>,
@@ -266,7 +268,8 @@ pub struct Problem {
 /// What a problem means for `balas cluster check`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Verdict {
-    /// The check fails, because nodes are missing or disagree. Commands that start nodes wait until this has ended.
+    /// The check fails because nodes are missing or disagree. Commands that start nodes wait for such problems to
+    /// clear.
     Unsettled,
     /// The check fails, although the cluster has the nodes and slots that it should have.
     Fails,
@@ -299,7 +302,7 @@ impl Problem {
         self.text.split(' ').map(|word| word.trim_end_matches([':', ',', '.', ')']))
     }
 
-    /// Returns the text, followed by the nodes unless it names them all.
+    /// Returns `text`, followed by a list of the affected nodes unless `text` already names them all.
     pub fn with_all_nodes(&self) -> String {
         if self.nodes.iter().all(|node| self.words().any(|word| word == node)) {
             return self.text.clone();
@@ -326,7 +329,7 @@ pub struct Migration {
     pub source: String,
     pub target: String,
     pub slots: usize,
-    /// As in CLUSTER GETSLOTMIGRATIONS.
+    /// The state name, as reported by CLUSTER GETSLOTMIGRATIONS.
     pub state: String,
     pub keys: Option<u64>,
     pub keys_total: Option<u64>,
@@ -337,7 +340,7 @@ pub struct Migration {
 }
 
 impl Migration {
-    /// Returns the part of the keys that has been sent, from 0 to 1.
+    /// Returns the fraction of keys sent so far, from 0 to 1.
     pub fn done(&self) -> Option<f64> {
         Some((self.keys? as f64 / self.keys_total? as f64).min(1.0))
     }

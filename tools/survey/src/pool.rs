@@ -12,11 +12,11 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The base number of threads. Each stalled query adds one, because it may block until its timeout.
+/// The base number of threads. An extra thread is allowed for each stalled query, which may block until it times out.
 const THREADS: usize = 8;
 const THREADS_MAX: usize = 128;
 
-/// A query that takes longer is stalled.
+/// A query is considered stalled after running for this long.
 pub(crate) const STALLED_MS: u64 = 50;
 
 pub(crate) type FinishedQuery = (Box<Probe>, Result<Sample, ClientError>);
@@ -59,7 +59,7 @@ impl Pool {
         HAS_JOBS.notify_one();
     }
 
-    /// Starts threads for the queries that would have to wait.
+    /// Spawns threads for queued queries, up to the thread limit.
     pub(crate) fn grow(&self) {
         let mut shared = lock();
         let busy = || shared.threads.iter().flatten();
@@ -74,7 +74,7 @@ impl Pool {
         }
     }
 
-    /// Returns the next query that has ended.
+    /// Returns the next completed query, blocking for at most `wait`.
     pub(crate) fn finished(&self, wait: Duration) -> Option<FinishedQuery> {
         self.receiver.recv_timeout(wait).ok()
     }
@@ -98,7 +98,7 @@ fn work(index: usize) {
         shared.threads[index] = Some(Stopwatch::start());
         drop(shared);
         let outcome = probe.ask(&query);
-        // This fails if the survey has ended.
+        // Ignore send errors: the survey may have been dropped.
         let _ = sender.send((probe, outcome));
     }
 }

@@ -19,23 +19,24 @@ use std::sync::Arc;
 /// The maximum time between two nodes' replies for them to be comparable.
 pub(crate) const SAME_POLL_MS: u64 = 500;
 
-/// How often a node of Balas is asked for its HTTP port.
+/// How often `INFO dashboard`, which reports the HTTP port, is fetched from a Balas node.
 const DASHBOARD_PAUSE_MS: u64 = 10_000;
 
 /// How often a live survey reads node configurations. All are read in the same poll, so that they are comparable.
 const SETUP_PERIOD_MS: u64 = 10_000;
 
-/// The settings of a server that matter for a failover by Sentinels.
+/// The server settings that affect a Sentinel failover.
 const FAILOVER_SETTINGS: [&str; 3] = ["requirepass", "masterauth", "min-replicas-to-write"];
 
-/// Which nodes a survey queries, and what it collects. All scopes except `Live` poll once and trust the seed's view.
+/// Which nodes a survey queries, and what it collects. All scopes except `Live` poll once and trust the topology
+/// reported by the seed (the first node queried).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// Repeatedly polls any kind of deployment for everything that the user is allowed to read.
     Live,
     /// Reads only CLUSTER NODES from each cluster node.
     Slots,
-    /// Also reads each cluster node's state and INFO, using its client-facing address.
+    /// Like `Slots`, but also reads CLUSTER INFO and INFO, using each node's client-facing address.
     Cluster,
     /// One Sentinel, and the servers that it monitors.
     FirstSentinel,
@@ -47,11 +48,11 @@ pub struct Query {
     pub scope: Scope,
     pub request: Request,
     pub starts_key_tracking: bool,
-    /// CLUSTER NODES is repeated after this time, or when INFO or CLUSTER INFO show a change.
+    /// How long the CLUSTER NODES reply is cached. It is refreshed sooner if INFO or CLUSTER INFO shows a change.
     pub view_pause_ms: u64,
 }
 
-/// The answers of a node to one query.
+/// The data collected from a node by one `Query`.
 #[derive(Default)]
 pub struct Sample {
     pub at_ms: u64,
@@ -65,13 +66,13 @@ pub struct Sample {
     /// CLUSTER INFO.
     pub cluster: Option<Info>,
     pub view: Option<Arc<ClusterView>>,
-    /// The running atomic migrations, if the user may ask for them.
+    /// The running atomic slot migrations. Empty if the user lacks permission to list them.
     pub migrations: Vec<Entry>,
     pub sentinel: Option<SentinelAnswer>,
     /// The settings needed for problem detection, if the user may read them. Empty for `Scope::Live`.
     pub config: BTreeMap<&'static str, String>,
     pub setup: Arc<NodeSetup>,
-    /// Whether a server accepts the commands of a failover. Only [`Scope::Sentinels`] asks for it.
+    /// Whether the server accepts the commands needed for a failover. Collected only for [`Scope::Sentinels`].
     pub needs: CommandCheck,
     /// For [`Scope::Cluster`], the error from CLUSTER INFO or INFO if only CLUSTER NODES succeeded.
     pub error: Option<ClientError>,
@@ -97,20 +98,20 @@ pub struct Probe {
 
 struct CachedView {
     view: Arc<ClusterView>,
-    /// The fields of INFO and CLUSTER INFO that change with the view.
+    /// The INFO and CLUSTER INFO values that change with the topology, used to invalidate this cache entry.
     fingerprint: String,
 }
 
 struct CachedSetup {
     setup: Arc<NodeSetup>,
-    /// Why it is incomplete.
+    /// The reason why `setup` is incomplete, if it is.
     note: Option<String>,
     /// The index of the `SETUP_PERIOD_MS` interval in which the configuration was read.
     period: u64,
 }
 
 impl Probe {
-    /// Requires: `logins` is not empty.
+    /// Creates a probe that tries `logins` in order. Requires: `logins` is not empty.
     pub fn new(address: Address, logins: Vec<Auth>, clock: Stopwatch) -> Box<Probe> {
         let link = Link::new(address, logins, clock);
         Box::new(Probe {
@@ -128,7 +129,7 @@ impl Probe {
     pub fn ask(&mut self, query: &Query) -> Result<Sample, ClientError> {
         let was_connected = self.link.is_connected();
         match self.ask_once(query) {
-            // The node has restarted, or has closed an idle connection.
+            // Retry on a new connection: the node may have restarted or closed the idle connection.
             Err(ClientError::Lost(_)) if was_connected => self.ask_once(query),
             outcome => outcome,
         }
@@ -142,7 +143,8 @@ impl Probe {
         };
         if let Ok(sample @ Sample { error: None, .. }) = &mut outcome
             && matches!(query.scope, Scope::Live | Scope::Cluster | Scope::Sentinels)
-            // Skip this if even INFO was denied, because further commands would only fill the ACL log.
+            // Skip reading the configuration if even INFO was denied, because further commands would only fill the ACL
+            // log.
             && !sample.info.text("run_id").is_empty()
         {
             self.add_setup(sample, query.scope != Scope::Live || query.request.setup);
@@ -203,7 +205,7 @@ impl Probe {
             }
         }
         self.measure(&mut sample);
-        // With no good replicas, writes fail for any nonzero setting, so its value is not needed.
+        // Read `min-replicas-to-write` only if there are good replicas. With none, writes fail for any nonzero value.
         if sample.info.number("min_slaves_good_slaves").is_some_and(|good| good > 0) {
             self.read_settings(&mut sample, &["min-replicas-to-write"])?;
         }
@@ -212,8 +214,8 @@ impl Probe {
         Ok(sample)
     }
 
-    /// Returns the running migrations. The reply lists up to a thousand past ones, so a live survey sends the command
-    /// only if INFO shows one running. Valkey can take a second to show it.
+    /// Returns the running migrations. CLUSTER GETSLOTMIGRATIONS also lists up to a thousand finished migrations, so a
+    /// live survey sends it only if INFO indicates a running one. Valkey's INFO can lag by a second.
     fn migrations(&mut self, info: &Info, scope: Scope) -> Result<Vec<Entry>, ClientError> {
         let signs = ["slot_migrations_running", "mem_cluster_slot_import", "mem_cluster_slot_export"];
         if !signs
@@ -227,7 +229,7 @@ impl Probe {
         Ok(reply.iter().flat_map(Entry::parse_all).filter(Entry::is_running).collect())
     }
 
-    /// Asks a Sentinel, or a server that it monitors.
+    /// Queries a Sentinel or a monitored server for the data needed to check failover readiness.
     fn failover_sample(&mut self, scope: Scope) -> Result<Sample, ClientError> {
         let info = self.link.info(&["INFO"])?;
         let mut sample = Sample { kind: kind_of(&info), info, ..Sample::default() };

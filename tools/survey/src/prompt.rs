@@ -9,7 +9,7 @@ const ANSWER_BYTES_MAX: u64 = 4096;
 
 static IS_ASKING: AtomicBool = AtomicBool::new(false);
 
-/// Whether the process waits for an answer.
+/// Whether a prompt is currently waiting for input.
 pub fn is_asking() -> bool {
     IS_ASKING.load(Ordering::SeqCst)
 }
@@ -20,10 +20,10 @@ pub fn is_interactive() -> bool {
     !is_in_background && io::stdin().is_terminal() && io::stdout().is_terminal()
 }
 
-/// Returns the answer, or `None` at the end of the input.
+/// Prints `question` and reads one line from stdin. Returns `None` on EOF or a read error.
 pub fn ask(question: &str) -> Option<String> {
     IS_ASKING.store(true, Ordering::SeqCst);
-    // If the output is closed, the answer is still read.
+    // Ignore write errors: the answer can be read even if stdout is closed.
     let _ = write!(io::stdout(), "{question}").and_then(|()| io::stdout().flush());
     let mut line = Vec::new();
     let len = io::stdin().lock().take(ANSWER_BYTES_MAX).read_until(b'\n', &mut line);
@@ -35,7 +35,7 @@ pub fn confirm(question: &str) -> bool {
     ask(&format!("{question} (type 'yes' to accept): ")).is_some_and(|answer| answer == "yes")
 }
 
-/// Like [`ask`], but a terminal does not show the answer.
+/// Like [`ask`], but with terminal echo disabled.
 pub fn ask_password(question: &str) -> Option<String> {
     let Ok(usual) = tcgetattr(io::stdin()) else { return ask("") };
     let mut silent = usual.clone();

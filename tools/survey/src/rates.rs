@@ -5,16 +5,17 @@ use super::overview::Metrics;
 use client::{Info, Value, attribute, printable};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Rates over a shorter time are too erratic.
+/// The minimum interval over which rates are computed. Shorter intervals are too noisy.
 pub(crate) const INTERVAL_MIN_MS: u64 = 400;
 
-/// The window used to detect problems, long enough that sporadic errors do not make them flap.
+/// The time window for problem detection. It is long enough that sporadic errors do not cause warnings to flap.
 const WINDOW_MS: u64 = 5000;
 
-/// The codes of the error replies that clients follow.
+/// The error codes that redirect a client to another node.
 pub const REDIRECTS: [&str; 3] = ["MOVED", "ASK", "REDIRECT"];
 
-/// Survey and replication commands, which would otherwise dominate the p99 of a lightly loaded node.
+/// The commands used for monitoring and replication. They are excluded from the p99, which they would dominate on a
+/// lightly loaded node.
 pub const MONITORING_COMMANDS: [&str; 22] = [
     "info",
     "acl|list",
@@ -105,7 +106,7 @@ impl CommandCounts {
     }
 }
 
-/// The use of one command on one node.
+/// Usage statistics for one command on one node.
 #[derive(Clone, Default, Debug)]
 pub struct CommandUse {
     pub calls: u64,
@@ -131,13 +132,13 @@ pub struct RecentActivity {
     pub rejected_clients: u64,
 }
 
-/// Returns the error replies in INFO by their codes, without redirects.
+/// Returns the count for each error code in INFO, excluding redirects.
 pub(crate) fn error_counts(info: &Info) -> impl Iterator<Item = (String, u64)> {
     let errors = info.prefixed("errorstat_").filter(|(code, _)| !REDIRECTS.contains(code));
     errors.filter_map(|(code, value)| Some((printable(code), attribute(value, ',', "count")?.parse().ok()?)))
 }
 
-/// The counters of a node at one moment.
+/// A snapshot of a node's counters.
 #[derive(Clone, Default)]
 pub(crate) struct Counters {
     pub at_ms: u64,
@@ -183,7 +184,7 @@ impl History {
         }
     }
 
-    /// Returns the shortest interval that is long enough for rates, and ends with the last counters.
+    /// Returns the shortest interval that ends at the latest snapshot and spans at least `INTERVAL_MIN_MS`.
     fn interval(&self) -> Option<Interval<'_>> {
         let last = self.0.back()?;
         let first = self.0.iter().rfind(|first| first.at_ms + INTERVAL_MIN_MS <= last.at_ms)?;

@@ -1,4 +1,4 @@
-//! The replies of a Sentinel.
+//! Queries a Sentinel and parses its replies.
 
 use super::link::Link;
 use super::needs::CommandCheck;
@@ -21,7 +21,7 @@ impl View {
         self.master.text("name")
     }
 
-    /// The address that clients get.
+    /// Returns the master address that this Sentinel gives to clients.
     pub fn master_address(&self) -> Address {
         address_of(&self.master)
     }
@@ -31,7 +31,7 @@ impl View {
         [&self.master].into_iter().chain(&self.replicas).map(address_of)
     }
 
-    /// Returns the number of Sentinels that count for the majority, which includes the one that is asked.
+    /// Returns the number of Sentinels that count toward the majority, including this Sentinel.
     pub fn sentinel_count(&self) -> usize {
         self.sentinels.len() + 1
     }
@@ -56,7 +56,7 @@ pub fn has_flag(entry: &Info, flag: &str) -> bool {
     entry.text("flags").split(',').any(|have| have == flag)
 }
 
-/// Whether the Sentinel that has this entry cannot reach the instance.
+/// Whether the entry's flags show that the reporting Sentinel cannot reach the instance.
 pub fn is_down(entry: &Info) -> bool {
     ["s_down", "o_down", "disconnected"].into_iter().any(|flag| has_flag(entry, flag))
 }
@@ -65,14 +65,14 @@ pub fn is_down(entry: &Info) -> bool {
 #[derive(Clone)]
 pub struct SentinelAnswer {
     pub id: String,
-    /// The Sentinel does nothing for a while, because its clock has jumped.
+    /// Whether the Sentinel is in TILT mode, in which it temporarily takes no action after a clock jump.
     pub is_in_tilt: bool,
     /// One view for each master.
     pub views: Vec<View>,
     pub abilities: SentinelCapabilities,
 }
 
-/// What a Sentinel can do in a failover. Only [`Scope::Sentinels`](crate::Scope) asks for it.
+/// A Sentinel's failover capabilities. Collected only for [`Scope::Sentinels`](crate::Scope).
 #[derive(Clone, Default)]
 pub struct SentinelCapabilities {
     /// Whether the Sentinel supports SENTINEL FAILOVER … COORDINATED.
@@ -81,7 +81,7 @@ pub struct SentinelCapabilities {
     pub aborts_soon: bool,
     /// The commands that the Sentinel has renamed, or `None` if it does not report them.
     pub renamed_commands: Option<Vec<String>>,
-    /// Whether it accepts the commands of the other Sentinels.
+    /// Whether this Sentinel accepts the commands that its peers send to it.
     pub needs: CommandCheck,
 }
 
@@ -106,7 +106,7 @@ impl SentinelCapabilities {
 }
 
 impl SentinelAnswer {
-    /// Asks a Sentinel whose INFO is known.
+    /// Queries a Sentinel. `info` is its previously fetched INFO.
     pub(super) fn ask(link: &mut Link, info: &Info) -> Result<SentinelAnswer, ClientError> {
         let masters = entries(link.call(&["SENTINEL", "MASTERS"])?);
         Ok(SentinelAnswer {
@@ -121,7 +121,7 @@ impl SentinelAnswer {
         self.views.iter().find(|view| view.name() == master)
     }
 
-    /// Returns the IDs and addresses of the other Sentinels of all masters.
+    /// Returns the IDs and addresses of this Sentinel's peers, across all monitored masters.
     pub fn others(&self) -> impl Iterator<Item = (String, Address)> {
         let entries = self.views.iter().flat_map(|view| &view.sentinels);
         entries.map(|entry| (entry.text("runid").to_owned(), address_of(entry)))

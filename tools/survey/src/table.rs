@@ -20,7 +20,7 @@ impl Table {
         Table { columns: columns.to_vec(), rows: Vec::new() }
     }
 
-    /// Adds a row. Missing cells are empty, and cells without a column are left out.
+    /// Adds a row, padding or truncating it to the number of columns.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         let mut cells: Vec<String> = cells.into_iter().map(client::printable).collect();
         cells.resize(self.columns.len(), String::new());

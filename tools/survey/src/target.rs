@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-/// A node that takes longer for one reply is shown as not answering.
+/// How long a reply may take before the node is shown as unresponsive.
 const LATE_MS: u64 = 900;
 
 pub(crate) type Targets = BTreeMap<Address, Target>;
@@ -30,12 +30,12 @@ pub enum Failure {
 }
 
 pub struct Target {
-    /// `None` while the node is being asked.
+    /// The probe that owns the connection. `None` while a query is in flight.
     pub probe: Option<Box<Probe>>,
     waiting: WaitTimer,
     last: Option<Arc<Sample>>,
     failure: Option<Failure>,
-    /// The next query starts the tracking of keys.
+    /// Whether the next query should start hot key tracking.
     starts_key_tracking: bool,
 }
 
@@ -92,7 +92,7 @@ impl Target {
         self.last.as_deref()
     }
 
-    /// Returns the state and its reason, if the node does not answer.
+    /// Returns the node's state and an explanation if its latest query failed or is overdue.
     pub fn trouble(&self, now_ms: u64) -> Option<(State, String)> {
         let silence = || match &self.last {
             Some(last) => format!("its last answer was {} s ago", now_ms.saturating_sub(last.at_ms) / 1000),
@@ -101,7 +101,8 @@ impl Target {
         let Failure::Error(error) = self.failure.as_ref()? else { return Some((State::NoAnswer, silence())) };
         Some(match error {
             ClientError::NoAnswer { .. } => (State::NoAnswer, silence()),
-            // A paused node accepts the connection, but never completes the TLS handshake.
+            // Report this as unresponsive rather than down: a paused node accepts the connection but never completes
+            // the TLS handshake.
             ClientError::NoHandshake { .. } if self.last.is_some() => (State::NoAnswer, silence()),
             ClientError::Unreachable(cause) if cause.kind() == ErrorKind::ConnectionRefused => {
                 (State::Down, "connection refused".to_owned())

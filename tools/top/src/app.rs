@@ -11,7 +11,7 @@ use survey::{Overview, Request, Totals};
 /// The number of polls shown in a node's TREND sparkline.
 const TREND_POLLS: usize = 10;
 
-/// The number of polls that the charts of the totals can show.
+/// The number of polls kept for the charts of deployment-wide totals.
 const CHART_POLLS: usize = 200;
 
 /// What to do after a key press, in addition to redrawing.
@@ -23,14 +23,14 @@ pub(crate) enum Action {
     TrackKeys,
 }
 
-/// A window above the table. Any key closes it.
+/// A window drawn over the table. Any key closes it.
 pub(crate) enum Popup {
     Help,
     /// The details of one row, as (column title, value) pairs.
     Row(Vec<(&'static str, String)>),
 }
 
-/// The text that the rows of the view must contain.
+/// The row filter. Only rows that contain `text` are shown.
 #[derive(Default)]
 pub(crate) struct Filter {
     pub text: String,
@@ -38,13 +38,13 @@ pub(crate) struct Filter {
     pub is_typed: bool,
 }
 
-/// The only node whose commands, clients, slow log, slots and keys are shown.
+/// The node to which the Commands, Clients, Slow log, Slots and Keys views are restricted.
 pub(crate) struct Focus {
     id: String,
     pub address: String,
 }
 
-/// The part of the table that was drawn last.
+/// The part of the table that was visible in the last frame.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Viewport {
     pub width: usize,
@@ -55,7 +55,7 @@ pub(crate) struct Viewport {
 pub(crate) struct App {
     pub seed: String,
     pub overview: Overview,
-    /// `overview`, including the monitoring traffic.
+    /// The same data as `overview`, but always including monitoring traffic.
     unfiltered: Overview,
     shows_monitoring: bool,
     pub view: View,
@@ -93,7 +93,7 @@ impl App {
         app
     }
 
-    /// Returns the survey request for the current view.
+    /// Returns the data to request from the nodes for the current view.
     pub(crate) fn request(&self) -> Request {
         let view = if self.is_frozen { View::Nodes } else { self.view };
         views::request(view, self.focus.as_ref().map(|focus| focus.id.clone()))
@@ -215,7 +215,7 @@ impl App {
     }
 
     fn move_selection(&mut self, rows: isize) {
-        // The first step down selects the first row.
+        // If nothing is selected, moving down by one selects the first row.
         let wanted = self.selected.map_or(rows - 1, |selected| selected as isize + rows).max(0) as usize;
         self.selected = self.table().rows.len().checked_sub(1).map(|last| wanted.min(last));
     }

@@ -49,12 +49,12 @@ pub(crate) fn seconds(seconds: f64) -> String {
     }
 }
 
-/// The time of day in UTC, as in the log of a node.
+/// Formats the time of day in UTC, to match the server logs.
 pub(crate) fn time_of_day(unix_s: u64) -> String {
     format!("{:02}:{:02}:{:02}", unix_s / 3600 % 24, unix_s / 60 % 60, unix_s % 60)
 }
 
-/// Escapes control characters, and the invisible ones that can reorder or hide the text around them.
+/// Escapes control characters, as well as invisible Unicode characters that can reorder or hide the surrounding text.
 pub(crate) fn visible(text: &str) -> String {
     let mut out = String::new();
     for c in client::printable(text).chars() {
@@ -76,7 +76,7 @@ pub(crate) fn width(text: &str) -> usize {
     Span::raw(text).width()
 }
 
-/// Returns the longest beginning of `text` that fits, and the rest.
+/// Splits `text` into the longest prefix that fits in `columns`, and the remainder.
 fn split_at_width(text: &str, columns: usize) -> (&str, &str) {
     let mut used = 0;
     let mut overflows = |c: char| {
@@ -99,7 +99,7 @@ pub(crate) fn cut(text: &str, columns: usize) -> String {
 pub(crate) fn wrap(mut text: &str, columns: usize) -> Vec<String> {
     let mut lines = Vec::new();
     loop {
-        // The widest characters take three columns.
+        // Allow at least three columns, the width of the widest character, so that the loop always makes progress.
         let (line, rest) = split_at_width(text, columns.max(3));
         if rest.is_empty() {
             lines.push(line.to_owned());

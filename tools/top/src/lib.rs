@@ -45,8 +45,8 @@ enum Error {
     Output(io::Error),
 }
 
-/// Runs `balas top`. Exits with 1 if the seed cannot be queried. Problems in the deployment do not affect the exit
-/// code.
+/// Runs `balas top`. Exits with status 1 if the node given on the command line cannot be queried. Problems in the
+/// deployment do not affect the exit status.
 pub fn run(args: &Top) -> ExitCode {
     match show(args) {
         Ok(()) => ExitCode::SUCCESS,

@@ -70,7 +70,8 @@ fn react(app: &mut App, event: Event, polls: &Sender<Poll>) -> Option<Action> {
     action
 }
 
-/// Restores the terminal, and lets the signal end or stop the process.
+/// Restores the terminal and runs the signal's default action, which terminates or suspends the process. Sets up the
+/// terminal again on resume.
 fn obey(signal: i32, terminal: &mut Terminal) -> io::Result<()> {
     terminal::restore();
     emulate_default_handler(signal)?;
@@ -98,7 +99,7 @@ struct Poller {
 
 impl Poller {
     fn run(mut self, polls: &Receiver<Poll>, sender: &SyncSender<Message>) {
-        // Rates need two polls, so the second one comes soon even if the interval is long.
+        // Rates need two polls, so run the second poll within one second even if the interval is longer.
         let soon = self.interval.min(Duration::from_secs(1));
         let mut pause = soon;
         loop {

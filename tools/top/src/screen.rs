@@ -132,7 +132,7 @@ fn with_right(mut line: Line<'static>, right: Span<'static>, width: usize) -> Li
     line
 }
 
-/// Joins as many pairs as fit.
+/// Lays out as many span pairs as fit in `width` on one line.
 fn pairs(pairs: impl IntoIterator<Item = [Span<'static>; 2]>, width: usize) -> Line<'static> {
     let mut line = Line::default();
     for [first, second] in pairs {
@@ -212,7 +212,7 @@ fn tabs(current: View, width: usize) -> Line<'static> {
     Some(line(true)).filter(|line| line.width() <= width).unwrap_or_else(|| line(false))
 }
 
-/// Returns the notes, the header and the rows that fit into `height`. Scrolls so that the selected row is among them.
+/// Returns the notes, the header and the rows that fit in `height`, scrolling to keep the selected row visible.
 fn table_lines(app: &mut App, table: &Table, height: usize) -> Vec<Line<'static>> {
     let width = app.viewport.width;
     let mut lines = notes(app, table);
@@ -259,7 +259,7 @@ fn events(overview: &Overview, free: Rect) -> Vec<Line<'static>> {
     [Line::default(), Line::from("CHANGES").bold()].into_iter().chain(events).collect()
 }
 
-/// Draws the totals side by side, with one bar for each poll.
+/// Draws charts of the totals side by side, with one bar per poll.
 fn draw_charts(app: &App, free: Rect, buffer: &mut Buffer) {
     let (least, most) = CHART_LINES;
     let count = ((free.width + CHART_GAP) / (CHART_WIDTH_MIN + CHART_GAP)).min(CHARTS.len() as u16);

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 /// The minimum width of a numeric column, which keeps columns from shifting between frames.
 const METRIC_WIDTH: usize = 5;
 
-/// At this width and above, wider column gaps take priority over optional columns.
+/// On terminals at least this wide, optional columns are hidden if necessary to leave wider gaps between columns.
 const ROOMY_WIDTH: usize = 100;
 
 /// The widest space between two columns.
@@ -18,7 +18,7 @@ const GAP_MAX: usize = 3;
 pub(crate) struct Column {
     pub title: &'static str,
     is_metric: bool,
-    /// If the table is too wide, the text is cut, but not below this width.
+    /// The minimum width to which the column may be truncated if the table is too wide. `None` disables truncation.
     min_width: Option<usize>,
     /// The drop order: if the table is still too wide, columns with the highest rank are hidden first. Rank 0 is always
     /// shown.
@@ -88,11 +88,11 @@ impl Cell {
 
 #[derive(Clone, Default)]
 pub(crate) struct Row {
-    /// One for each column.
+    /// One cell per column.
     pub cells: Vec<Cell>,
     /// A message that replaces the cells, starting at the column with this title.
     pub banner: Option<(&'static str, Cell)>,
-    /// The row stays below the one before it when the table is sorted.
+    /// Whether this row stays directly below the preceding row when the table is sorted.
     pub is_attached: bool,
     /// The address of the node that the row is about.
     pub node: Option<String>,

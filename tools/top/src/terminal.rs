@@ -7,9 +7,9 @@ use ratatui::crossterm::{cursor, execute, style};
 use std::io::{self, Stdout};
 use std::mem::ManuallyDrop;
 
-/// The terminal, in raw mode and with the alternate screen, until this is dropped.
+/// A guard that keeps the terminal in raw mode and on the alternate screen until it is dropped.
 pub(crate) struct Terminal {
-    /// Never dropped, because ratatui would then show the cursor, and panic if the terminal is gone.
+    /// Never dropped, because ratatui's destructor tries to show the cursor and panics if the terminal is gone.
     inner: ManuallyDrop<ratatui::Terminal<CrosstermBackend<Stdout>>>,
 }
 
@@ -49,7 +49,7 @@ impl Drop for Terminal {
     }
 }
 
-/// Restores the terminal. Errors are ignored, because it may be gone.
+/// Restores the terminal. Errors are ignored, because the terminal may have been closed.
 pub(crate) fn restore() {
     let _ = execute!(io::stdout(), style::ResetColor, LeaveAlternateScreen, cursor::Show);
     let _ = terminal::disable_raw_mode();

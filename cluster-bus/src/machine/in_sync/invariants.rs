@@ -1,5 +1,5 @@
-//! Invariants of the in-sync sets, checked after each call. A faulty peer could violate some of them, so only debug
-//! builds check them.
+//! Invariants of the in-sync sets, checked after each call into the state machine. Only debug builds check them,
+//! because a faulty peer could trigger some of the assertions.
 
 use super::master::MasterState;
 use crate::id::NodeId;

@@ -1,13 +1,15 @@
 //! The master's side of a synchronous shard: proposes in-sync sets, and determines which replicas the server waits for
 //! and how long it may serve.
 //!
-//! The *in-sync set* lists the nodes that may be elected, called its *members*. A set takes effect once a quorum of
-//! *voters* (masters with slots) has stored it. The *roster* tracks the members, and the replicas that are joining or
-//! leaving the set.
+//! The *in-sync set* lists the nodes that may be elected, called its *members*. Sets are ordered by their *stamp*
+//! (epoch and version), and a set takes effect once a quorum of *voters* (masters with slots) has stored it. The
+//! *roster* tracks the members, and the replicas that are joining or leaving the set.
 //!
-//! Replicas send periodic *echo* messages, and the master responds with timestamped *beats*. A node is *intact* if it
-//! has every acknowledged write. A restarted master is *in doubt* until it has compared its data with the replicas on
-//! its roster, its *witnesses*.
+//! Replicas send periodic *echo* messages, and the master responds with timestamped *beats*. By echoing a beat's
+//! timestamp, a member grants the master a *lease*: a period in which that member will not run for election.
+//!
+//! A node is *intact* if it has every acknowledged write. A restarted master is *in doubt* until it has compared its
+//! data with that of its *witnesses*, the replicas on its roster.
 //!
 //! ```text
 //!  start ─▶ in doubt ─ a member accepts its data ─▶ proposing ─ a quorum has stored the set ─▶ serving
@@ -63,7 +65,8 @@ pub(super) struct MasterState {
     pub roster: ReplicaRoster<NodeId>,
     pub proposal: Option<Proposal>,
     pub has_changed: bool,
-    /// No witness has more data than this master. The master still becomes intact only once its set is stored.
+    /// Whether it is established that no witness has more data than this master. Even then, the master does not count
+    /// as intact until its set is stored.
     has_newest_remaining_data: bool,
     /// While this master is in doubt: when it found that its only intact witness is outside the in-sync set.
     outsider_since_ms: Option<i64>,
@@ -96,8 +99,8 @@ impl Machine {
         self.in_sync.serves_until_ms.unwrap_or(i64::MAX)
     }
 
-    /// Runs one review round of the roster. `acked` contains the offsets acknowledged by the connected replicas. A
-    /// synchronous master must call this about ten times per second.
+    /// Decides which replicas join or leave the in-sync set. `acked` contains the offsets acknowledged by the connected
+    /// replicas. A synchronous master must call this about ten times per second.
     ///
     /// Requires: the server has followed [`Machine::commit_rule`] since before it read `round`.
     pub fn review_replicas(&mut self, cx: &mut Cx<'_>, round: ReviewRound, acked: &[(NodeId, u64)]) {
@@ -122,7 +125,7 @@ impl Machine {
         self.finish_call(cx, start);
     }
 
-    /// Returns a replica's status as input for the roster review, or `None` if the node is neither awaited nor a
+    /// Returns a node's status as input for `review_replicas`, or `None` if the node is neither on the roster nor a
     /// replica of this master.
     fn peer(&mut self, cx: &Cx<'_>, idx: NodeIdx, acked: &[(NodeId, u64)]) -> Option<RosterReplica<NodeId>> {
         let has_answered = std::mem::take(&mut self.nodes[idx].in_sync.has_answered);
@@ -147,16 +150,18 @@ impl Machine {
         })
     }
 
-    /// Whether the voters went silent at the same time as a replica, which suggests that this master can send but not
-    /// receive. If the voters then stored a set without the replica, no node could replace this master.
+    /// Whether the voters went silent at the same time as `replica`, which suggests that this master can send but not
+    /// receive. The replica must then stay in the set: if the voters stored a set without it, no node could replace
+    /// this master.
     fn may_be_unable_to_receive(&self, cx: &Cx<'_>, replica: &Node) -> bool {
-        // Count silence only since this node became master, because the replica had no reason to send to it earlier.
+        // Count silence only from this node's promotion, because the replica had no reason to send echoes here before
+        // that.
         let began_ms = self.in_sync.as_master.as_ref().map_or(0, |master| master.began_unix_ms);
         let since_ms = replica.data_received_ms.max(began_ms) + LATE_MS;
         since_ms < cx.now_ms && self.has_voters_for_sets() && !self.hears_voters_after(since_ms)
     }
 
-    /// Returns the last echo of a replica, unless it has restarted since.
+    /// Returns a replica's latest echo, or `None` if the replica has restarted since sending it.
     fn echo_of(&self, idx: NodeIdx) -> Option<Echo> {
         let mut runs =
             self.answered_links(idx).filter_map(|link| self.links.get(link)).map(|link| link.peer_run);
@@ -200,11 +205,12 @@ impl Machine {
         }
     }
 
-    /// Adds a dropped replica back to the set if it is the only intact witness, so that it can be elected. Otherwise,
-    /// if it needed a full sync, the master would refuse that sync forever.
+    /// Adds a dropped replica back to the set if it is the only intact witness, so that it can be elected. Without
+    /// this, a replica that needs a full sync would be stuck: it could not be elected, and the master would refuse the
+    /// sync forever.
     ///
-    /// This is safe because the witnesses include every replica in the last stored set. Either this replica is one of
-    /// them, or that set has no intact member.
+    /// This is safe because the witnesses include every replica in the last stored set. Either this replica is in that
+    /// set, or the set has no intact member.
     fn list_only_intact_witness(&mut self, cx: &Cx<'_>) {
         let may_be_intact: Vec<NodeIdx> =
             self.witnesses().filter(|idx| self.says_intact(*idx) != Some(false)).collect();
@@ -250,7 +256,8 @@ impl Machine {
     fn give_up_lost_successor(&mut self, cx: &mut Cx<'_>) {
         let (Some(idx), Some(master)) = (self.failover_replica(), &self.in_sync.as_master) else { return };
         let node = &self.nodes[idx];
-        // The roster considers a high-latency replica silent even though its echoes arrive, so check those too.
+        // The roster treats a high-latency replica as silent even though its echoes still arrive, so also check when
+        // the last echo arrived.
         let is_silent = master.roster.is_silent(&node.id) && cx.steady_ms - node.in_sync.echoed_ms > LATE_MS;
         if is_silent || self.echo_of(idx).is_some_and(|echo| echo.run != self.manual.replica_run) {
             let text = "Manual failover aborted: the replica has restarted or does not answer.";
@@ -304,15 +311,15 @@ impl Machine {
         if beat_ms.is_none() || peer.beat_sent_ms.is_none_or(|sent_ms| cx.steady_ms - sent_ms >= SAME_ECHO_MS)
         {
             peer.beat_sent_ms = Some(cx.steady_ms);
-            // A replica becomes intact by reaching this offset, which must not happen before this master's first set is
-            // stored.
+            // Withhold the offset from a non-intact replica until this master's first set is stored. A replica becomes
+            // intact by reaching this offset, and must not do so any earlier.
             let may_tell = !self.awaits_first_set() || self.says_intact(sender) == Some(true);
             let log_end = (self.in_sync.is_intact && may_tell).then_some(self.replication.repl_offset);
             for link in self.answered_links(sender) {
                 self.send_short(cx, link, ShortMessage::Beat { sent_ms: now_ms, log_end });
             }
             if self.in_sync.as_master.is_none() {
-                // The replica has not learned yet that the shard is asynchronous.
+                // Send the current set, because the replica has not yet learned that the shard is asynchronous.
                 self.send_set(cx, sender, self.me);
             }
         }
@@ -455,8 +462,8 @@ impl Machine {
         };
         let is_due = |(idx, node): &(NodeIdx, &Node)| {
             let peer = &node.in_sync;
-            // Until there is a quorum, also ask the voters that have confirmed, because the masters that they back may
-            // have changed.
+            // Until there is a quorum, also resend to voters that have confirmed. Each confirmation lists the masters
+            // that the voter recognizes, and that list may have changed.
             (open_since_ms.is_some() || peer.stored != Some(stamp))
                 && node.abilities.knows_sets == Some(true)
                 && (node.is_voter() || node.master == Some(self.me))
@@ -475,8 +482,9 @@ impl Machine {
         }
     }
 
-    /// Whether there are other voters, and a majority can store sets. A master without slots consults even a single
-    /// voter, because a successor may have replaced it and migrated the slots away.
+    /// Whether sets must be stored by the voters: there is a voter other than this node, and a majority of the voters
+    /// support sets. A master without slots consults even a single voter, because a successor may have replaced this
+    /// master and migrated the slots away.
     pub(crate) fn has_voters_for_sets(&self) -> bool {
         let voters = || self.nodes.iter().map(|(_, node)| node).filter(|node| node.is_voter());
         let count = voters().count();
@@ -511,7 +519,7 @@ impl Machine {
         }
     }
 
-    /// Returns [`ReplicaRoster::leaving`] for nodes.conf.
+    /// Returns the replicas that are leaving the set ([`ReplicaRoster::leaving`]), to be saved in nodes.conf.
     pub(crate) fn leaving_members(&self) -> Vec<NodeId> {
         match &self.in_sync.as_master {
             Some(master) => master.roster.leaving().copied().collect(),

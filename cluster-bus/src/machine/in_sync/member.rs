@@ -1,7 +1,8 @@
-//! The replica's side of a synchronous shard: sends periodic *echoes*, which renew the master's lease, and detects when
-//! the master goes silent.
+//! The replica's side of a synchronous shard: renews the master's lease, and detects when the master goes silent.
 //!
-//! The master sends a *beat* only in response to an echo, so both sides notice a link that fails in one direction.
+//! The replica sends periodic *echo* messages, which renew the *lease*: its promise not to replace the master for a
+//! short time. The master sends a timestamped *beat* message only in response to an echo, so both sides notice a link
+//! that fails in one direction.
 //!
 //! A replica is a *member* if it is in the shard's in-sync set, and *intact* if it has lost no acknowledged write. It
 //! must be both to be elected by the *voters*, the masters with slots.
@@ -15,8 +16,8 @@ use crate::machine::{Cx, DatasetOrigin, LinkId, LogLevel, Machine, MasterLink, l
 use crate::roster::STEP_MAX_MS;
 use crate::wire::{Heartbeat, ShortMessage};
 
-/// The time without a beat after which a member runs for election. If the member is promoted sooner, it commits no
-/// write without its old master's acknowledgment until this time has passed.
+/// How long a member waits without a beat before it runs for election. A member that is promoted sooner needs its old
+/// master's acknowledgment for every write until this time has passed.
 pub(crate) const SILENCE_MS: i64 = 850;
 /// After this time without a beat, the members exchange their offsets, and ping the voters.
 const EXCHANGE_AFTER_MS: i64 = 500;
@@ -35,7 +36,7 @@ pub(super) struct MasterMonitor {
     silent_ms: i64,
     /// When the silence began, as Unix time.
     began_unix_ms: i64,
-    /// The newest beat, with the run ID of its sender.
+    /// The sender's run ID and the timestamp of the newest beat.
     beat: Option<(Option<u64>, u32)>,
     /// This replica is intact when it has reached this offset.
     catches_up_at: Option<u64>,
@@ -68,7 +69,7 @@ impl Machine {
         if self.my_set().is_none() {
             self.in_sync.watch = MasterMonitor::default();
         } else if self.in_sync.watch.counted_ms.is_none() && self.me().master.is_some() {
-            // The master may not know yet that this node is its replica.
+            // Announce this node's role first, because the master may not know yet that this node is its replica.
             if let Some(link) = self.me().master.and_then(|master| self.any_link(master)) {
                 self.send_heartbeat(cx, link, Heartbeat::Pong);
             }
@@ -93,8 +94,8 @@ impl Machine {
         self.send_echo(cx, master);
     }
 
-    /// Returns the Unix time after which any received message proves that the master's silence is not caused by this
-    /// replica's connectivity.
+    /// Returns the Unix time at which the master went silent, plus an allowance for messages in flight. Any message
+    /// that arrives later proves that this replica can still receive.
     fn silence_began_ms(&self) -> i64 {
         self.in_sync.watch.began_unix_ms + LATE_MS
     }
@@ -128,7 +129,8 @@ impl Machine {
         let is_leaving = self.handover.is_leaving();
         let is_applying = self.replication.is_applying;
         for link in self.answered_links(master) {
-            // A beat's timestamp is meaningful only to the process that sent it.
+            // Echo a beat's timestamp only to the process that sent it, because it is meaningless to a restarted
+            // master.
             let run = self.links.get(link).and_then(|link| link.peer_run);
             let beat_ms = self.in_sync.watch.beat.filter(|(of, _)| *of == run).map(|(_, sent_ms)| sent_ms);
             self.send_short(cx, link, ShortMessage::Echo { beat_ms, is_intact, is_leaving, is_applying });
@@ -166,8 +168,8 @@ impl Machine {
         }
     }
 
-    /// Marks this replica as intact once it reaches the offset in a beat. That offset covers every write that it
-    /// acknowledged earlier.
+    /// Marks this replica as intact once it reaches the offset announced in a beat. That offset covers every write that
+    /// this replica acknowledged earlier.
     pub(super) fn check_caught_up(&mut self) {
         let facts = &self.replication;
         let watch = &mut self.in_sync.watch;
@@ -195,7 +197,7 @@ impl Machine {
         self.my_set().map(|set| set.stamp)
     }
 
-    /// Whether the master has proposed a set without this replica since `stamp`.
+    /// Whether the master has proposed an in-sync set that is newer than `stamp` and excludes this replica.
     pub(crate) fn is_left_out_since(&self, stamp: Option<SetStamp>) -> bool {
         self.my_set().is_some_and(|set| Some(set.stamp) > stamp && !set.members.contains(&self.me().id))
     }

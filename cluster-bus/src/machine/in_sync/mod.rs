@@ -5,6 +5,9 @@
 //! slots) store. A node is *intact* if it has lost no acknowledged write. A *pledge* is a voter's record of a vote that
 //! may have elected a new master.
 //!
+//! Members and their master exchange *echo* and *beat* messages. Each echo extends the master's *lease*, the period in
+//! which that member will not run for election.
+//!
 //! ```text
 //!  member                     master                         voters
 //!     │──── echo ───────────────▶│──── proposal: a new set ────▶│ saves it, unless it has pledged a vote
@@ -46,9 +49,9 @@ pub(crate) struct InSyncState {
     has_started: bool,
     /// This node has lost no acknowledged writes, or has since caught up.
     is_intact: bool,
-    /// The files were rolled back to an older copy, so their claim to be complete cannot be trusted.
+    /// The data files were rolled back to an older copy, so they may lack writes even if they are marked as complete.
     is_rolled_back: bool,
-    /// An intact member has accepted the data with which this master has restarted.
+    /// This master has restarted, and an intact member has agreed to continue replicating from its data.
     pub is_confirmed: bool,
     /// Replicas that this node was removing from the in-sync set before it restarted. The voters may still consider
     /// them members.
@@ -57,7 +60,7 @@ pub(crate) struct InSyncState {
     as_master: Option<MasterState>,
     watch: MasterMonitor,
     rule: Option<CommitRule>,
-    /// When the first of the leases that the members have granted this master expires. `None` if no lease is needed.
+    /// The earliest expiry among the leases that the members have granted this master. `None` if no lease is needed.
     serves_until_ms: Option<i64>,
     logged_warning: Option<String>,
 }
@@ -76,14 +79,14 @@ impl InSyncState {
 /// The synchronous replication state kept for each peer. Times are monotonic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerState {
-    /// The stamp of the newest set from this master that the peer has saved.
+    /// The epoch and version of this master's newest set that the peer has saved.
     pub stored: Option<SetStamp>,
     /// The masters that the peer recognized as voters when it last confirmed an in-sync set. `vote_backing` is the same
     /// for its last vote.
     store_backing: Option<RecognizedVoters>,
     pub vote_backing: Option<RecognizedVoters>,
-    /// The epoch in which the peer voted to replace this master, if its last heartbeat reported that the candidate
-    /// should have won by now. Otherwise 0.
+    /// The epoch of the peer's overdue pledge against this master, according to the peer's last heartbeat, or 0 if
+    /// there is none. A pledge is overdue if its candidate should have won by now.
     pub overdue_epoch: Epoch,
     /// The last proposal sent to the peer, and when it was sent.
     proposed: Option<(SetStamp, i64)>,
@@ -95,7 +98,7 @@ pub(crate) struct PeerState {
     lease_until_ms: Option<i64>,
     /// When the lease was last extended, even if the echo came too late to be useful.
     echoed_ms: i64,
-    /// Whether the lease has been extended since the last review round.
+    /// Whether the lease has been extended since the last call to `review_replicas`.
     has_answered: bool,
     beat_sent_ms: Option<i64>,
     /// When the lease that this node granted the peer expires.
@@ -172,7 +175,8 @@ impl Machine {
         if self.me().is_master() {
             return self.advance_as_master(cx);
         }
-        // Keep the commit rule until the server has also changed its role.
+        // If this node was just demoted, stop serving, but keep `rule`: replies must still wait for replicas until the
+        // server has also switched roles.
         if self.in_sync.as_master.take().is_some() {
             self.in_sync.serves_until_ms = Some(i64::MIN);
             self.broadcast_pong(cx, PongRecipients::Everybody);

@@ -1,11 +1,12 @@
-//! The voter's side of synchronous replication: stores every shard's in-sync set, and its own *pledges* (records of
-//! votes that may have elected a candidate).
+//! The voter's side of synchronous replication. Each *voter* (a master with slots) stores every shard's *in-sync set*
+//! (the nodes that may be elected) and its own *pledges* (records of votes that may have elected a candidate).
 //!
-//! **Invariant:** a voter confirms a set only after saving it in nodes.conf, and never if a pledge forbids it.
+//! **Invariant:** a voter confirms a set only after saving it in nodes.conf, and never while it holds a pledge for a
+//! possible successor of the proposing master.
 //!
-//! Voters can themselves be replaced. A vote therefore passes everything that the voter has stored to the candidate,
-//! and responses form a quorum only if their senders *back* each other: each considers the others voters and knows of
-//! no successor to them.
+//! Voters can themselves be replaced, which has two consequences. First, a voter sends its stored sets and pledges to
+//! the candidate along with its vote. Second, responses form a quorum only if their senders *back* each other: each
+//! sender recognizes the rest as voters, and knows of no successor to any of them.
 
 use super::PeerState;
 use crate::id::{Epoch, NodeId};
@@ -95,7 +96,7 @@ impl Machine {
         }
     }
 
-    /// Confirms the proposals that are saved.
+    /// Confirms each pending proposal whose set has been saved to nodes.conf.
     pub(super) fn answer_proposals(&mut self, cx: &mut Cx<'_>) {
         let saved = self.in_sync.saved_changes;
         for idx in self.nodes.indices() {
@@ -177,7 +178,7 @@ impl Machine {
         self.obligations.pledges().iter().any(|pledge| pledge.shard < self.me().shard)
     }
 
-    /// Returns whether a replica is a member, or `None` if the shard of `master` is asynchronous.
+    /// Returns whether `replica` is in the in-sync set, or `None` if the shard of `master` is asynchronous.
     pub(crate) fn membership(&self, master: NodeIdx, replica: NodeIdx) -> Option<bool> {
         let set = [master, replica].iter().find_map(|idx| self.in_sync.sets.get(&self.nodes[*idx].shard))?;
         (!set.members.is_empty()).then(|| set.members.contains(&self.nodes[replica].id))
@@ -199,8 +200,8 @@ impl Machine {
         }
     }
 
-    /// Releases the pledge to a replica that is no longer a candidate, unless it may have won and since been replaced.
-    /// Messages from before the vote are recognized by their smaller epoch.
+    /// Releases the pledge for a replica that is no longer a candidate, unless that replica may have won and since been
+    /// replaced. Ignores messages sent before the vote, which have a smaller epoch than the pledge.
     pub(crate) fn end_pledge(&mut self, sender: NodeIdx, header: &Header<'_>) {
         let has_ended = self.obligations.end_pledges(|pledge| {
             let has_lost = header.config_epoch < pledge.epoch || self.nodes[sender].shard != pledge.shard;
@@ -209,8 +210,8 @@ impl Machine {
         self.todo.save |= has_ended && !self.in_sync.sets.is_empty();
     }
 
-    /// Removes the sets of shards without nodes, and obsolete pledges. A winner's pledge is kept until a set carries
-    /// its epoch, so that the pledge is passed on to new voters.
+    /// Removes obsolete pledges, and the sets of shards that have no nodes left. The pledge for an election winner is
+    /// kept until the shard has a set with the election's epoch, so that new voters still inherit the pledge.
     pub(super) fn prune_sets(&mut self) {
         let nodes = &self.nodes;
         self.in_sync.sets.retain(|shard, _| nodes.iter().any(|(_, node)| node.shard == *shard));
@@ -258,8 +259,8 @@ impl Machine {
         }
     }
 
-    /// Sends this shard's in-sync set to the voters, which may have missed it. The header also shows whether this node
-    /// is a candidate.
+    /// Sends this shard's in-sync set to the voters, which may have missed it. The message header also tells them
+    /// whether this node is a candidate.
     pub(crate) fn send_set_to_voters(&mut self, cx: &mut Cx<'_>) {
         for idx in self.nodes.indices() {
             if self.nodes[idx].is_voter() {

@@ -14,8 +14,8 @@ pub enum InSyncStatus {
     Off,
     /// A master that serves keys.
     Serving,
-    /// A master that cannot serve keys until its in-sync set is stored and every replica in that set has granted it a
-    /// lease.
+    /// A master that cannot serve keys yet. A majority of the masters must store its in-sync set, and every replica in
+    /// that set must grant it a lease (a temporary promise not to run for election).
     Waiting,
     /// A replica that may be elected.
     Member,

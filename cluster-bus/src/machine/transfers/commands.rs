@@ -1,5 +1,7 @@
-//! The methods through which the server drives an atomic slot migration. The *grant* is the source's message, sent
-//! after its last write, that lets the target proceed to take the slots.
+//! The methods through which the server drives an atomic slot migration.
+//!
+//! After forwarding its last write, the source sends the target a *grant*: a message that allows the target to start
+//! taking over the slots.
 
 use super::TransferEntry;
 use crate::id::{MigrationId, NodeId};
@@ -37,7 +39,7 @@ impl Machine {
         }
     }
 
-    /// Like [`Machine::check_export`], for receiving slots.
+    /// Checks that this master can import `slots` from `source`. The counterpart of [`Machine::check_export`].
     pub fn check_import(&self, slots: &SlotSet, source: &NodeId) -> Result<(), CommandError> {
         self.check_migrations()?;
         match self.nodes.find(source) {
@@ -89,7 +91,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Notifies the replicas that an export's slots are about to be released.
+    /// Advances an export to `Offered`, which tells the replicas that its slots are about to be released.
     pub fn offer_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId, has_stock_peer: bool) -> bool {
         self.change_transfer(cx, name, &[Stage::Exporting], |machine, cx, at| {
             machine.transfers.entries[at].transfer.has_stock_peer = has_stock_peer;
@@ -105,8 +107,7 @@ impl Machine {
         })
     }
 
-    /// Records that the target is about to be granted the slots. Call this first, and do not send the grant if it
-    /// returns false.
+    /// Records that the grant is about to be sent. If this returns false, the caller must not send the grant.
     pub fn grant_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
         self.change_transfer(cx, name, &[Stage::Offered], |machine, _, at| {
             let transfer = &mut machine.transfers.entries[at].transfer;
@@ -128,8 +129,8 @@ impl Machine {
     /// Aborts a migration. Returns false if it is too late to abort.
     pub fn give_up_transfer(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
         let mut stages = vec![Stage::Exporting, Stage::Offered, Stage::Importing];
-        // If the source runs Balas, only it can abort a prepared import, because an earlier master of this shard may
-        // have taken the slots.
+        // The target may abort a prepared import only if the source runs Redis or Valkey. A Balas source must make that
+        // decision itself, because an earlier master of the target shard may already have taken the slots.
         if self.transfers().any(|transfer| transfer.name == *name && transfer.has_stock_peer) {
             stages.push(Stage::Prepared);
         }

@@ -11,6 +11,9 @@
 //!     │                │─────────── Left ───────────────▶│ outbids the source│
 //! ```
 //!
+//! The capitalized labels are migration stages. The source *holds* the slots by pausing their commands, and its *grant*
+//! message tells the target that no more writes follow. The target *outbids* the source by taking a greater epoch.
+//!
 //! **Invariant:** the target takes slots only after the source has released them, and the source serves them again only
 //! after the target has refused them. Before either side commits, it records its intent on its replicas and in
 //! nodes.conf.
@@ -34,7 +37,7 @@ use protocol::slot_set::SlotSet;
 #[derive(Default)]
 pub(crate) struct Transfers {
     entries: Vec<TransferEntry>,
-    /// The slots whose keys were deleted after a migration. Older files can still contain them.
+    /// The slots whose keys were deleted after a migration. Older data files may still contain those keys.
     pub discarded: SlotSet,
     /// A change has not been sent to the replicas yet.
     has_changed: bool,
@@ -136,7 +139,8 @@ impl Machine {
             && self.transfers.may_have_taken(slot)
     }
 
-    /// Whether a replica may have data that this master lost in a restart. A new write would mask the loss.
+    /// Whether a replica may have data that this master lost in a restart. Migrations must wait in that case, because a
+    /// new write would mask the loss.
     fn may_be_outranked(&self) -> bool {
         self.me().is_master() && (self.is_in_doubt() || self.state.is_restarted_master)
     }
@@ -149,13 +153,13 @@ impl Machine {
             && self.peer_of(&entry.transfer).is_some_and(|peer| self.nodes[peer].shard != self.me().shard)
     }
 
-    /// Whether the shard of a node owns all these slots.
+    /// Whether the shard of node `id` owns all of `slots`.
     pub fn shard_owns(&self, id: &NodeId, slots: &SlotSet) -> bool {
         self.nodes.find(id).is_some_and(|idx| slots.iter().all(|slot| self.is_in_shard_of(slot, idx)))
     }
 
-    /// Returns other masters' slots for which this node may still have stale keys, from a migration or from losing the
-    /// slots as a master.
+    /// Returns the slots that other masters own, but in which this node may still have stale keys. Such keys are left
+    /// over from a migration, or from when this node owned the slots.
     pub fn discarded_slots(&self) -> impl Iterator<Item = Slot> {
         self.transfers.discarded.iter().filter(|slot| {
             self.slots.owner(*slot).is_some_and(|owner| owner != self.me)
@@ -170,8 +174,8 @@ impl Machine {
         slots.filter(|slot| self.slots.owner(*slot) != self.my_shard_master()).collect()
     }
 
-    /// Returns the slots that this master has paused for a handover: those whose target is flagged FAIL if `has_failed`
-    /// is set, and the others if not.
+    /// Returns the slots whose commands this master has paused for a migration. `has_failed` selects between the
+    /// migrations whose target is flagged FAIL (true) and all other migrations (false).
     pub(super) fn held_slots(&self, has_failed: bool) -> SlotSet {
         let is_selected = |entry: &&TransferEntry| {
             entry.is_held
@@ -221,7 +225,7 @@ impl Machine {
         self.transfers.has_changed = true;
         self.todo.routing = true;
         self.todo.save = true;
-        // These stages must survive a restart.
+        // Use fsync for the stages that must survive a crash.
         self.todo.fsync |=
             matches!(stage, Stage::Offered | Stage::Left | Stage::Withdrawn | Stage::Prepared | Stage::Taken);
     }
@@ -245,7 +249,7 @@ impl Machine {
         }
     }
 
-    /// Asserts the invariants of a master's migrations, after each call.
+    /// Asserts the invariants of a master's migrations. Runs after each call into the state machine.
     pub(super) fn assert_transfers(&self) {
         use Stage::*;
         for (at, entry) in self.transfers.entries.iter().enumerate().filter(|_| self.me().is_master()) {
@@ -298,7 +302,7 @@ impl Machine {
         }
     }
 
-    /// Becomes the owner of the slots of an import.
+    /// Takes ownership of the slots in the import at index `at`.
     fn take_slots(&mut self, cx: &mut Cx<'_>, at: usize) {
         let Transfer { name, slots, .. } = self.transfers.entries[at].transfer.clone();
         for slot in slots.iter() {
@@ -317,7 +321,8 @@ impl Machine {
     fn claim(&mut self, cx: &mut Cx<'_>, at: usize) {
         let Transfer { has_stock_peer, slots, .. } = self.transfers.entries[at].transfer.clone();
         if has_stock_peer {
-            // Redis and Valkey do not report when they stop claiming the slots.
+            // Redis and Valkey do not report when they stop claiming the slots, so protect the slots from stale claims
+            // for a fixed time.
             for slot in slots.iter() {
                 self.defend(cx, slot);
             }
@@ -327,7 +332,7 @@ impl Machine {
         self.todo.save_and_sync();
         self.todo.save_and_update();
         self.broadcast_pong(cx, super::send::PongRecipients::Everybody);
-        // If these are its first slots, this master has no lease yet.
+        // Request leases now: a master needs them to accept writes, and has none yet if these are its first slots.
         self.renew_lease(cx);
     }
 }

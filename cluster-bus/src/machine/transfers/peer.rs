@@ -7,7 +7,7 @@ use crate::transfer::{Stage, Transfer};
 use crate::wire::{Extension, Header, Heartbeat};
 use protocol::slot_set::bitmap_has;
 
-/// A stage is repeated after this time without an answer.
+/// The interval at which a stage is resent until the peer responds.
 const REPEAT_MS: i64 = 200;
 /// The time allowed for Redis or Valkey to notice that a migration's connection has closed.
 const CLOSE_ARRIVES_MS: i64 = 500;
@@ -67,7 +67,7 @@ impl Machine {
         self.send_heartbeat_with(cx, link, Heartbeat::Pong, vec![extension]);
     }
 
-    /// Resumes serving slots that a Redis or Valkey target was granted but has not claimed.
+    /// Resumes serving slots that were released to a Redis or Valkey target, but that the target never claimed.
     fn take_back(&mut self, cx: &mut Cx<'_>, at: usize) {
         if self.speaks_for_shard(cx) {
             let name = self.transfers.entries[at].transfer.name;
@@ -121,10 +121,12 @@ impl Machine {
     ) -> Option<Stage> {
         let own = at.map(|at| (at, &self.transfers.entries[at]));
         let own = own.map(|(at, entry)| (at, entry.transfer.stage, entry.is_known, entry.is_held));
-        // A slot is unowned if its owner became a replica before the successor claimed it.
+        // Count unowned slots as the sender's: a slot is briefly unowned if its owner became a replica before the
+        // successor claimed it.
         let is_senders = |slot| self.slots.owner(slot).is_none() || self.is_in_shard_of(slot, sender);
         let are_senders = theirs.slots.iter().all(is_senders);
-        // A successor of this node may have migrated the slots back.
+        // The source may be claiming the slots legitimately, if this node has been replaced and its successor migrated
+        // them back.
         let has_them_again = theirs.slots.iter().any(|slot| bitmap_has(header.slots, slot));
         match (theirs.stage, own) {
             (Stage::Abandoned, Some((at, Stage::Released, ..))) => self.set_stage(cx, at, Stage::Withdrawn),
@@ -158,15 +160,16 @@ impl Machine {
                 return Some(Stage::Released);
             }
             (Stage::Prepared, None | Some((_, Stage::Left | Stage::Withdrawn, true, _))) => {
-                // The sender's predecessor may have taken the slots.
+                // The migration is over on this side. Answer `Released` if the sender's shard already owns the slots,
+                // which happens if the sender's predecessor took them.
                 return Some(if are_senders { Stage::Released } else { Stage::Withdrawn });
             }
             (Stage::Released, Some((at, Stage::Prepared, ..)))
             | (Stage::Left, Some((at, Stage::Taken, ..))) => {
                 let entry = &mut self.transfers.entries[at];
                 entry.is_answered = !entry.has_source_left;
-                // Ping the synchronous replicas that may not know the latest epoch. Their replies report which epoch
-                // they know.
+                // The claim must wait until all synchronous replicas know the latest epoch. Ping those that may not, so
+                // that they learn the epoch and confirm it in their replies.
                 let links: Vec<LinkId> =
                     self.members_behind().filter_map(|idx| self.nodes[idx].inbound).collect();
                 for link in links {

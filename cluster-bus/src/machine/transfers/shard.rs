@@ -1,5 +1,5 @@
-//! Preserves migrations across restarts and failovers. A master includes them in every heartbeat on its outgoing link
-//! to a replica. The replica saves them, and echoes them back as confirmation.
+//! Preserves atomic slot migrations across restarts and failovers. A master lists its migrations in every heartbeat on
+//! its outgoing link to a replica. The replica saves the list, and echoes it back as confirmation.
 
 use super::TransferEntry;
 use crate::machine::node::NodeIdx;
@@ -7,7 +7,8 @@ use crate::machine::{Cx, LinkId, Machine};
 use crate::transfer::{Stage, Transfer};
 use crate::wire::{Extension, Header, Heartbeat};
 
-/// How long an asynchronous master waits for a replica to confirm a stage, provided that the voters are reachable.
+/// How long an asynchronous master waits for a replica to confirm a stage. The limit applies only while a majority of
+/// the masters is reachable.
 const CONFIRMATION_MS: i64 = 1000;
 
 impl Machine {
@@ -52,7 +53,8 @@ impl Machine {
     /// Replaces this replica's migrations with its master's, and confirms them.
     fn copy_transfers(&mut self, cx: &mut Cx<'_>, link: LinkId, master: NodeIdx, told: Vec<Transfer>) {
         if !self.nodes[master].abilities.is_balas {
-            // Redis and Valkey do not report key-by-key imports on the bus, so keys in these slots may be valid again.
+            // Stop treating the keys in discarded slots as stale. A Redis or Valkey master does not report key-by-key
+            // imports on the bus, so it may be importing those slots again.
             self.transfers.discarded = Default::default();
         }
         if self.transfers().eq(&told) {
@@ -137,7 +139,8 @@ impl Machine {
         }
     }
 
-    /// Resumes the previous master process's migrations after a restart or promotion. Their connections are gone.
+    /// Resumes the migrations inherited through a restart or promotion. Their connections no longer exist, so each
+    /// migration moves to a stage that can be resolved over the bus.
     pub(crate) fn inherit_transfers(&mut self, cx: &mut Cx<'_>) {
         for at in 0..self.transfers.entries.len() {
             let entry = &mut self.transfers.entries[at];
@@ -146,7 +149,8 @@ impl Machine {
                 Stage::Exporting => Stage::Withdrawn,
                 Stage::Offered => Stage::Released,
                 Stage::Importing => Stage::Abandoned,
-                // While it was a replica, this node accepted a stale claim from the source.
+                // Go back to `Prepared` to take the slots again: while this node was a replica, it accepted a stale
+                // claim from the source.
                 Stage::Taken if !is_owner => Stage::Prepared,
                 stage => stage,
             };

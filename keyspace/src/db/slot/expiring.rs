@@ -1,7 +1,8 @@
-//! Finds the keys with an expiry, for the expire cycle and the volatile policies.
+//! Finds keys that have an expiry, for the active expire cycle and the `volatile-*` eviction policies.
 //!
-//! If many keys have an expiry, scanning any bucket finds some. If such keys are rare, a bitmap records the regions of
-//! the table that contain none. Those regions are then read only once, and no separate expiry table is needed.
+//! There is no separate expiry table. If many keys have an expiry, scanning the slot's main hash table finds them
+//! quickly. If such keys are rare, a bitmap records which regions of that table may contain them, so that later scans
+//! can skip the rest.
 
 use std::ops::Range;
 
@@ -12,7 +13,7 @@ use crate::table::{END, Item, POSITION_BITS, position};
 
 /// Expiring keys are considered rare if at most one key in `RARE` has an expiry.
 const RARE: usize = 16;
-/// Minimum table size for using the bitmap.
+/// The minimum number of keys at which a slot uses the bitmap.
 const MIN_KEYS: usize = 256;
 /// The bitmap is dropped when the key count, or the proportion of expiring keys, drifts by this factor.
 const TOLERANCE: usize = 4;
@@ -20,7 +21,7 @@ const TOLERANCE: usize = 4;
 /// A bitmap of the table regions that may contain expiring keys. Each bit covers an equal range of
 /// [scan](crate::table::Table::scan) positions, initially 4 to 8 keys.
 ///
-/// **Invariant:** the range of each key with an expiry is marked.
+/// **Invariant:** every range that contains an expiring key is *marked*, meaning that its bit is set.
 pub(super) struct ExpiryBitmap {
     words: Box<[u64]>,
     /// Each bit covers `2^range_bits` scan positions.
@@ -40,7 +41,7 @@ impl ExpiryBitmap {
         self.words[range as usize / 64] |= 1 << (range % 64);
     }
 
-    /// Returns the first marked range that ends after `cursor`.
+    /// Returns the index of the first marked range that ends after `cursor`.
     fn next(&self, cursor: u64) -> Option<u64> {
         let from = cursor >> self.range_bits;
         let (first, later) = self.words[from as usize / 64..].split_first()?;
@@ -59,7 +60,7 @@ impl ExpiryBitmap {
         while cursor >> self.range_bits == first {
             cursor = scan(cursor);
         }
-        // A bucket can span several ranges.
+        // A bucket can span several ranges, so clear every range that was scanned.
         for range in first..cursor >> self.range_bits {
             self.words[range as usize / 64] &= !(1 << (range % 64));
         }
@@ -67,7 +68,8 @@ impl ExpiryBitmap {
     }
 }
 
-/// Counts a key that gets an expiry.
+/// Records that `entry` has gained an expiry: increments the count, and marks the key's range in the bitmap, if there
+/// is one.
 #[inline]
 pub(super) fn add(expires: &mut u32, extras: &mut Option<Box<SlotExtras>>, entry: &Entry) {
     *expires += 1;
@@ -86,7 +88,8 @@ impl SlotData {
         self.scan_expiring_in(cursor % END..END, keys, visit)
     }
 
-    /// Like [`SlotData::scan_expiring`], but also stops after the bucket in which `positions` end.
+    /// Like [`SlotData::scan_expiring`], but starts at `positions.start`, and also stops once the cursor reaches
+    /// `positions.end`.
     pub(super) fn scan_expiring_in(
         &mut self,
         positions: Range<u64>,

@@ -1,6 +1,8 @@
-//! The hashes and sets of a slot that have [expiring fields](ExpiringFields), in the order of their earliest expiry.
+//! A per-slot index of the hashes and sets that have [expiring fields](ExpiringFields), ordered by their earliest
+//! expiry.
 //!
-//! **Invariant:** `SlotExtras::timed` has exactly one deadline for each such key. [`TimedMut`] corrects it after a change.
+//! **Invariant:** `SlotExtras::timed` holds exactly one deadline for each such key. [`TimedMut`] updates the deadline
+//! after the value changes.
 
 use std::ops::{Deref, DerefMut};
 
@@ -23,7 +25,8 @@ impl Entry {
         }
     }
 
-    /// Returns the earliest expiry of a field. Unlike [`Entry::timed_fields`], it does not copy a small hash.
+    /// Returns the earliest expiry among the entry's fields. Unlike [`Entry::timed_fields`], this method does not copy
+    /// a small hash.
     #[inline]
     pub fn first_field_expiry_ms(&self) -> Option<i64> {
         match self.packed() {
@@ -115,7 +118,7 @@ impl SlotData {
         })
     }
 
-    /// Must be called before a key is removed or replaced.
+    /// Removes `key` from the index of field expiries. Must be called before the key is deleted or replaced.
     #[inline(never)]
     pub(super) fn forget_timed(&mut self, hash: u64, key: &[u8]) {
         if let Some(entry) = self.table.find(hash, key)

@@ -1,8 +1,9 @@
 //! `Bitmap`: the bit array of one Bloom filter layer.
 //!
 //! Each item sets bits all over the bitmap, so plain copy-on-write would copy every page after a few inserts during a
-//! snapshot. Instead, a shared segment records its changed bytes in an overlay. The overlay is applied to the segment
-//! once it is no longer shared, or to a copy if the overlay grows too large.
+//! snapshot. Instead, a large bitmap is split into segments, and writes to a shared segment go to an overlay. The
+//! overlay is merged in once the segment is no longer shared. If the overlay grows too large before then, it is merged
+//! into a copy of the segment.
 
 use crate::defragmenter::Defragmenter;
 use crate::prefetch::prefetch;
@@ -11,7 +12,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use triomphe::Arc;
 
-/// Bitmaps up to this size are copied as a whole.
+/// Bitmaps up to this size are not split into segments, and are copied in full when cloned.
 const SMALL_BYTES_MAX: usize = 8 << 10;
 const SEGMENT_BYTES: usize = 1 << 20;
 /// A shared segment is copied once `1 / BYTES_PER_CHANGE` of its bytes have changed.
@@ -23,11 +24,11 @@ pub struct Bitmap(Repr);
 #[derive(Clone, Debug)]
 enum Repr {
     Small(Box<[u8]>),
-    /// All segments but the last have [`SEGMENT_BYTES`].
+    /// Every segment except the last is [`SEGMENT_BYTES`] long.
     Large(Box<[Segment]>),
 }
 
-/// New values of bytes, by position.
+/// A segment's overlay: the new value of each changed byte, keyed by offset.
 type Changes = HashMap<u32, u8, foldhash::fast::FixedState>;
 
 #[derive(Clone, Debug)]
@@ -47,7 +48,7 @@ impl Segment {
         *changed.unwrap_or(&self.bytes[at])
     }
 
-    /// Sets the bits of `mask` in a byte. Returns its old value.
+    /// ORs `mask` into the byte at offset `at`, and returns the byte's previous value.
     #[inline]
     fn or(&mut self, at: usize, mask: u8) -> u8 {
         match Arc::get_mut(&mut self.bytes).filter(|_| self.changes.is_none()) {
@@ -70,7 +71,7 @@ impl Segment {
         old
     }
 
-    /// Returns the bytes with all changes. Copies them if they are shared.
+    /// Applies the overlay and returns the bytes for writing. Shared bytes are copied first.
     fn own(&mut self) -> &mut [u8] {
         let bytes = Arc::make_mut(&mut self.bytes);
         if let Some(changes) = self.changes.take() {
@@ -150,7 +151,7 @@ impl Bitmap {
         old & mask == 0
     }
 
-    /// Returns the bytes from `start` on, in parts.
+    /// Iterates over the bytes from offset `start` to the end, one segment at a time.
     pub fn parts_from(&self, start: usize) -> impl Iterator<Item = Cow<'_, [u8]>> + Clone {
         (start / SEGMENT_BYTES..self.len().div_ceil(SEGMENT_BYTES)).map(move |index| {
             let skipped = start.saturating_sub(index * SEGMENT_BYTES);
@@ -196,7 +197,7 @@ impl Bitmap {
     pub(super) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         let bytes = match &mut self.0 {
             Repr::Small(bytes) => Some(bytes),
-            // Only the last segment can be small enough to share a page with other blocks.
+            // Defragment only the last segment: full segments are too large to share a page with other allocations.
             Repr::Large(segments) => {
                 segments.last_mut().and_then(|last| defragmenter.shared(&mut last.bytes))
             }

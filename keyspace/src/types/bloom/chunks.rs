@@ -1,4 +1,5 @@
-//! The chunks of BF.SCANDUMP and BF.LOADCHUNK: a header, and then the bitmaps of all layers in pieces.
+//! The BF.SCANDUMP and BF.LOADCHUNK format: a header chunk, followed by the bitmap of each layer (sub-filter), split
+//! into chunks.
 //!
 //! ```text
 //!  header       count (8) │ layers (4) │ options (4) │ expansion (4) │ each layer …      little-endian
@@ -43,7 +44,7 @@ impl Header {
         is_valid.then_some(Header { growth, layers })
     }
 
-    /// Returns the size of all bitmaps.
+    /// Returns the total size of all bitmaps in bytes.
     pub fn bytes(&self) -> u64 {
         self.layers.iter().map(|(shape, _)| shape.bytes()).sum()
     }

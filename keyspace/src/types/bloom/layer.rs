@@ -1,10 +1,10 @@
-//! `Layer`: a Bloom filter of a fixed size. BF.INFO calls it a filter.
+//! `Layer`: one fixed-size sub-filter of a scalable Bloom filter. BF.INFO refers to layers as "filters".
 
 use super::bitmap::Bitmap;
 use crate::types::murmur::murmur64a;
 use std::f64::consts::LN_2;
 
-/// (ln 2)², rounded as in Redis. The exact value would produce different sizes.
+/// (ln 2)², rounded as in Redis. With the exact value, bitmap sizes could differ from Redis'.
 const LN_2_SQUARED: f64 = 0.480453013918201;
 const SEED: u64 = 0xc6a4_a793_5bd1_e995;
 /// Maximum number of hash functions, which exceeds what the smallest possible error rate needs.
@@ -46,7 +46,7 @@ impl Divisor {
 
     #[inline]
     pub(super) fn remainder(self, dividend: u64) -> u64 {
-        // The quotient is exact, or too small by 1.
+        // The estimated quotient is at most 1 too small, so one conditional subtraction corrects the remainder.
         let quotient = ((u128::from(dividend) * u128::from(self.reciprocal)) >> 64) as u64;
         let rest = dividend - quotient * self.value;
         rest.checked_sub(self.value).unwrap_or(rest)
@@ -67,7 +67,7 @@ pub struct LayerParams {
 }
 
 impl LayerParams {
-    /// Returns `None` if no layer can have this capacity and error rate.
+    /// Computes the dimensions for the given capacity and error rate. Returns `None` if they are out of range.
     pub fn new(capacity: u64, error_rate: f64) -> Option<LayerParams> {
         let bits_per_item = -error_rate.ln() / LN_2_SQUARED;
         let bits = ((capacity as f64 * bits_per_item) as u64).max(1).checked_next_multiple_of(64)?;
@@ -128,7 +128,7 @@ impl Layer {
         hash.positions(&self.shape).all(|bit| self.bitmap.has(bit))
     }
 
-    /// Returns whether the item is new.
+    /// Sets the item's bits. Returns true if any of them was clear, which means that the item is new.
     #[inline]
     pub(super) fn insert(&mut self, hash: ItemHash) -> bool {
         let positions = hash.positions(&self.shape);

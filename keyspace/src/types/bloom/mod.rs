@@ -1,7 +1,8 @@
 //! Bloom filters, bit-for-bit compatible with Redis 8.
 //!
-//! A filter is a list of layers. Items are added to the last one. When it is full, a larger one with half its error rate
-//! follows, so that the sum of all rates stays below the one that was requested.
+//! A filter is a list of fixed-size sub-filters, called layers. Items are added to the last layer. When that layer is
+//! full, a larger layer with half the error rate is appended, so that the sum of all layers' error rates stays below
+//! the requested rate.
 
 mod bitmap;
 mod chunks;
@@ -19,14 +20,15 @@ use crate::defragmenter::Defragmenter;
 use layer::ItemHash;
 use protocol::Module;
 
-/// The greatest capacity of a new filter.
+/// The maximum capacity of a new filter.
 pub const CAPACITY_MAX: i64 = 1 << 30;
 pub const EXPANSION_MAX: i64 = 1 << 15;
 /// A new filter's error rate is capped at this value.
 pub const ERROR_RATE_MAX: f64 = 0.25;
 /// Maximum number of layers. Each layer halves the error rate, which underflows to 0 before this limit.
 const LAYERS_MAX: usize = 1100;
-/// Giving this much memory back to the system takes about as long as freeing a small block.
+/// The number of bytes that count as one unit of `free_effort`. Returning this much memory to the OS takes about as
+/// long as freeing one small allocation.
 const BYTES_PER_EFFORT: u64 = 64 << 10;
 
 /// What happens when a filter is full.
@@ -34,7 +36,7 @@ const BYTES_PER_EFFORT: u64 = 64 << 10;
 pub struct GrowthPolicy {
     /// The ratio of a new layer's capacity to the previous layer's.
     pub expansion: u32,
-    /// Whether layers are added.
+    /// Whether a full filter grows by adding a layer.
     pub is_scaling: bool,
 }
 
@@ -59,7 +61,7 @@ impl GrowthPolicy {
         (u64::from(growth.options()) == options && (expansion > 0 || !is_scaling)).then_some(growth)
     }
 
-    /// Returns the shape of the first layer.
+    /// Returns the dimensions of the first layer.
     pub fn first_shape(self, capacity: u64, error_rate: f64) -> Option<LayerParams> {
         LayerParams::new(capacity, error_rate.min(ERROR_RATE_MAX) * if self.is_scaling { 0.5 } else { 1.0 })
     }
@@ -69,9 +71,9 @@ impl GrowthPolicy {
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum FilterFull {
     NonScaling,
-    /// The item can be added after calling [`BloomValue::grow`] with this shape.
+    /// The item can be added after calling [`BloomValue::grow`] with these parameters.
     NeedsLayer(LayerParams),
-    /// The next layer would be too large, or have the error rate 0.
+    /// The next layer would be too large, or its error rate would underflow to 0.
     Exhausted,
 }
 
@@ -96,7 +98,8 @@ impl BloomValue {
         BloomValue { layers: Box::new([Layer::zeroed(first, 0)]), growth }
     }
 
-    /// Returns `None` if the layers do not have `count` items.
+    /// Builds a filter from its layers. Returns `None` if the number of layers is invalid, or if their item counts do
+    /// not add up to `count`.
     pub fn from_layers(layers: Vec<Layer>, count: u64, growth: GrowthPolicy) -> Option<BloomValue> {
         are_consistent(count, layers.iter().map(Layer::count))
             .then(|| BloomValue { layers: layers.into(), growth })
@@ -119,7 +122,7 @@ impl BloomValue {
         self.layers.iter().map(|layer| layer.shape.capacity).fold(0, u64::saturating_add)
     }
 
-    /// Returns the size of all bitmaps.
+    /// Returns the total size of all bitmaps in bytes.
     pub fn bytes(&self) -> u64 {
         self.layers.iter().map(|layer| layer.shape.bytes()).sum()
     }
@@ -172,7 +175,7 @@ impl ValueType for BloomValue {
         self.count() as usize
     }
 
-    /// A filter without items is kept.
+    /// A filter with no items does not count as empty, so that its key is not deleted.
     fn is_empty(&self) -> bool {
         self.layers.is_empty()
     }

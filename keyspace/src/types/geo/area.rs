@@ -1,4 +1,4 @@
-//! Search areas: a shape, and the boxes of the map that cover it.
+//! Search areas: a shape, and the geohash boxes that cover it.
 //!
 //! A search covers the box that contains the center, and its eight neighbors. Their size is chosen so that
 //! these nine boxes contain the shape. Boxes outside the shape are left out. The selection and order of the
@@ -10,7 +10,7 @@ use crate::types::zset::ScoreRange;
 
 /// Half of the map's width at the equator.
 const MERCATOR_MAX_METERS: f64 = 20_037_726.37;
-/// The relative tolerance of comparisons that avoid the exact formula.
+/// The relative margin for rounding errors in the fast distance checks. Points within the margin use the full formula.
 const TOLERANCE: f64 = 1e-9;
 
 /// A shape with sizes in units of `unit_meters`.
@@ -49,7 +49,7 @@ impl Shape {
         }
     }
 
-    /// Returns approximate edges of the shape in degrees.
+    /// Returns the shape's approximate bounding box, in degrees.
     fn bounds(&self, center: Point) -> Edges {
         // The distances from the center to the eastern and northern edge, in meters.
         let (width, height) = match *self {
@@ -63,7 +63,7 @@ impl Shape {
         let longitude_delta = |latitude: f64| {
             width / EARTH_RADIUS_METERS / (latitude * RADIANS_PER_DEGREE).cos() / RADIANS_PER_DEGREE
         };
-        // The edge nearer to the pole spans more degrees.
+        // Use the edge nearer to the pole, where the same width spans more degrees of longitude.
         let delta = match center.latitude < 0.0 {
             true => longitude_delta(center.latitude - latitude_delta),
             false => longitude_delta(center.latitude + latitude_delta),
@@ -91,7 +91,7 @@ struct CircleFilter {
     center_radians: Point,
     center_cos: f64,
     radius_meters: f64,
-    /// The haversine of the radius. If the circle covers the whole earth, it is greater than any haversine.
+    /// The haversine of the angular radius, or 2 (greater than any haversine) if the circle covers the whole earth.
     haversine: f64,
 }
 
@@ -144,7 +144,8 @@ impl<'s> Area<'s> {
             if last == Some(cell) {
                 return None;
             }
-            // In a large area, neighbors on opposite sides can be the same box.
+            // Remember this box to skip consecutive duplicates: in a very large area, opposite neighbors can wrap
+            // around to the same box.
             last = (at > 0).then_some(cell);
             let to_score = |bits: u64| (bits << (2 * (STEPS - cell.steps))) as f64;
             Some(ScoreRange {
@@ -191,7 +192,7 @@ fn steps(reach_meters: f64, latitude: f64) -> u32 {
         meters *= 2.0;
         steps += 1;
     }
-    // The boxes of the Mercator projection are narrower near the poles.
+    // Boxes are narrower near the poles, so use a lower precision there.
     let narrower = i32::from(latitude.abs() > 66.0) + i32::from(latitude.abs() > 80.0);
     (steps - 2 - narrower).clamp(1, STEPS as i32) as u32
 }
@@ -206,7 +207,8 @@ fn cells(center: Point, shape: &Shape) -> [Option<Cell>; 9] {
     let bounds = shape.bounds(center);
     let mut steps = steps(shape.reach_meters(center), center.latitude);
     let mut cell = Cell::of(center, steps, LATITUDE_MAX);
-    // If the center is near an edge of its box, the shape may extend beyond the neighbor.
+    // If the center is near an edge of its box, the shape may extend beyond the neighboring box. In that case, use
+    // larger boxes.
     let falls_short = cell.moved(0, 1).edges().north < bounds.north
         || cell.moved(0, -1).edges().south > bounds.south
         || cell.moved(1, 0).edges().east < bounds.east
@@ -232,7 +234,8 @@ impl Cell {
         const LONGITUDES: u64 = 0xaaaa_aaaa_aaaa_aaaa;
         const LATITUDES: u64 = 0x5555_5555_5555_5555;
         let unused = 64 - 2 * self.steps;
-        // The bits of the other coordinate are set, so that carries pass through them.
+        // Increment or decrement one coordinate without deinterleaving. Including the other coordinate's mask makes
+        // carries and borrows propagate across its bits.
         let count = |bits: u64, own: u64, other: u64, by: i32| {
             let other = other >> unused;
             let counted = match by {

@@ -1,11 +1,12 @@
 //! Positions on earth, stored as scores of sorted sets.
 //!
 //! A score is a 52-bit geohash: the longitude and latitude ranges are halved 26 times each,
-//! and each bit selects one half. The bits alternate, beginning with the longitude. Scores with the same
-//! first bits are in the same box of the map.
+//! and each bit selects one half. The bits alternate, beginning with the longitude. Scores with a common prefix lie in
+//! the same rectangular *box* on the map.
 //!
-//! Distances are calculated for a sphere (haversine). Replies contain four decimals of distances and all
-//! digits of coordinates, so floating-point operations must run in the same order as in Redis.
+//! Distances use the haversine formula, which treats the earth as a sphere. Replies show distances to four decimal
+//! places and coordinates at full precision. To produce the same digits as Redis, floating-point operations must run in
+//! the same order.
 
 mod area;
 mod polygon;
@@ -31,7 +32,7 @@ pub struct Point {
 }
 
 impl Point {
-    /// Returns `None` if the position is outside the map.
+    /// Creates a point. Returns `None` if the longitude or latitude is out of range.
     pub fn new(longitude: f64, latitude: f64) -> Option<Point> {
         let is_on_map = (-LONGITUDE_MAX..=LONGITUDE_MAX).contains(&longitude)
             && (-LATITUDE_MAX..=LATITUDE_MAX).contains(&latitude);
@@ -57,7 +58,7 @@ impl Point {
     /// too few bits.
     pub fn text(&self) -> [u8; 11] {
         const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
-        // Standard geohashes use the full range of latitudes.
+        // Re-encode the position: standard geohashes cover latitudes up to ±90°, whereas scores stop at about ±85°.
         let bits = Cell::of(*self, STEPS, 90.0).bits;
         std::array::from_fn(|at| match at {
             10 => ALPHABET[0],
@@ -87,7 +88,7 @@ impl Point {
     }
 }
 
-/// Converts a score to an integer. Values out of range are converted as on x86.
+/// Converts a score to geohash bits. Out-of-range values give the same result as a C cast to `uint64_t` on x86.
 fn to_bits(score: f64) -> u64 {
     const TWO_TO_63: f64 = (1u64 << 63) as f64;
     match score {
@@ -98,7 +99,7 @@ fn to_bits(score: f64) -> u64 {
     }
 }
 
-/// A box of the map: the first bits of a geohash.
+/// A box on the map, identified by a geohash prefix with `steps` bits per coordinate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Cell {
     bits: u64,
@@ -140,7 +141,7 @@ impl Cell {
     }
 }
 
-/// Inserts a zero before each bit.
+/// Spreads the bits out, moving bit `i` to bit `2 * i`.
 fn interleave(bits: u32) -> u64 {
     let mut spread = u64::from(bits);
     for (shift, mask) in [
@@ -155,7 +156,7 @@ fn interleave(bits: u32) -> u64 {
     spread
 }
 
-/// Returns every second bit, beginning with the lowest.
+/// Extracts the even-numbered bits. The inverse of `interleave`.
 fn deinterleave(spread: u64) -> u32 {
     let mut bits = spread & 0x5555_5555_5555_5555;
     for (shift, mask) in [

@@ -13,7 +13,8 @@ impl Polygon {
         Polygon { vertices }
     }
 
-    /// Returns the mean of the vertices in space, projected onto the sphere. Distances are measured from there.
+    /// Returns the center from which distances are measured: the mean of the vertices in 3D space, projected onto the
+    /// sphere.
     pub fn center(&self) -> Point {
         let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
         for Point { longitude, latitude } in self.vertices.iter().map(Point::radians) {
@@ -45,7 +46,8 @@ impl Polygon {
         distances.into_iter().fold(0.0, f64::max)
     }
 
-    /// A point is inside if a line from it to the east crosses an odd number of sides.
+    /// Returns whether `point` is inside the polygon, that is, whether a ray cast east from the point crosses an odd
+    /// number of sides.
     pub(super) fn contains(&self, point: Point) -> bool {
         let is_crossed = |(a, b): &(&Point, &Point)| {
             let spans = (a.latitude > point.latitude) != (b.latitude > point.latitude);

@@ -1,4 +1,4 @@
-//! `LiveFields`: a hash as commands see it, without the fields that have expired and are still stored.
+//! `LiveFields`: the view of a hash that commands use. It hides fields that have expired but have not been removed yet.
 
 use super::plain::PlainHash;
 use super::timed::TimedHash;
@@ -63,7 +63,7 @@ impl<'a> LiveFields<'a> {
         }
     }
 
-    /// Visits a part of the fields, for HSCAN. Returns the next cursor, or 0 at the end.
+    /// Visits the next batch of fields, for HSCAN. Returns the next cursor, or 0 when the scan is complete.
     pub fn scan(self, cursor: u64, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
         match &self.hash.repr {
             Repr::Plain(plain) => plain.scan(cursor, visit),
@@ -100,7 +100,7 @@ impl<'a> LiveFields<'a> {
         (0..count).filter_map(|_| rng.choice(&pairs).copied()).collect()
     }
 
-    /// Returns up to `count` different random fields.
+    /// Returns up to `count` distinct random fields.
     pub fn random_distinct(self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'a>> {
         let timed = match &self.hash.repr {
             Repr::Plain(plain) => return plain.random_distinct(count, rng),

@@ -2,13 +2,13 @@
 //!
 //! | encoding | data | used |
 //! |---|---|---|
-//! | `listpack` | field, value, field, value … ([`FlatRecords`]) | within the hash-max-listpack limits, unless they were exceeded before |
+//! | `listpack` | field, value, field, value … ([`FlatRecords`]) | until the hash first exceeds a `hash-max-listpack-*` limit |
 //! | `hashtable` | a table of fields and values, or flat records while there are few | otherwise |
 //! | `listpackex` | a `listpack`, and the expiries | if fields of a `listpack` have an expiry |
 //!
-//! A hash is a [`PlainHash`], or a [`TimedHash`] as long as a field has an expiry. This module does not read the clock: an
-//! expired field is stored until it is removed, and the methods of [`HashValue`] treat it like any other. Commands read
-//! through [`HashValue::live`], which hides it.
+//! A hash is a [`TimedHash`] while any field has an expiry, and a [`PlainHash`] otherwise. This module does not read
+//! the clock: an expired field stays until it is explicitly removed, and the methods of [`HashValue`] treat it like any
+//! other field. Commands read through [`HashValue::live`], which hides expired fields.
 
 mod live;
 mod plain;
@@ -45,8 +45,8 @@ enum Repr {
     Timed(Box<TimedHash>),
 }
 
-/// The encoding, for the RDB format. The fields of a table are returned by [`HashValue::iter`], or with their
-/// expiries by [`HashValue::fields`].
+/// A hash's encoding, as exposed to the RDB writer. For `Table`, read the fields with [`HashValue::iter`]. For `Timed`,
+/// use [`HashValue::fields`], which includes the expiries.
 pub enum HashEncoding<'a> {
     Listpack(&'a FlatRecords<2>),
     Table,
@@ -69,7 +69,7 @@ pub struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// Returns whether the field has expired. Like a key, it still exists during the millisecond of its expiry.
+    /// Returns whether the field has expired. Like a key, a field is still live when `now_ms` equals its expiry time.
     #[inline]
     pub fn is_overdue(&self, now_ms: i64) -> bool {
         self.expires_at_ms.is_some_and(|at_ms| at_ms < now_ms)
@@ -116,7 +116,7 @@ impl HashValue {
         HashValue { repr: Repr::Plain(fields) }
     }
 
-    /// Creates an empty hash for `len` fields from an RDB file.
+    /// Creates an empty hash with a suitable encoding for loading `len` fields from an RDB file.
     pub fn for_loading(len: usize, limits: &Limits) -> Self {
         HashValue::plain(PlainHash::for_loading(len, limits))
     }
@@ -238,7 +238,7 @@ impl HashValue {
         self.live(i64::MIN)
     }
 
-    /// Prefetches what the lookups of these fields will read.
+    /// Prefetches the memory needed to look up these fields.
     pub fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
         match &self.repr {
             Repr::Plain(plain) => plain.prefetch(names),
@@ -264,7 +264,7 @@ impl HashValue {
         self.stored().iter()
     }
 
-    /// Like [`HashValue::iter`], with the expiries.
+    /// Like [`HashValue::iter`], but includes each field's expiry.
     pub fn fields(&self) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
         match self.timed() {
             Some(timed) => timed.live(i64::MIN),
@@ -321,7 +321,7 @@ impl HashValue {
         })
     }
 
-    /// Sets a field and removes its expiry. Returns `true` if it is new.
+    /// Sets a field and removes its expiry. Returns `true` if the field is new.
     pub fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
         match &mut self.repr {
             Repr::Plain(plain) => plain.set(name, value, limits),
@@ -337,7 +337,7 @@ impl HashValue {
         }
     }
 
-    /// Sets a field and its expiry, in milliseconds since the Unix epoch. Returns `true` if it is new.
+    /// Sets a field and its expiry, in milliseconds since the Unix epoch. Returns `true` if the field is new.
     pub fn set_expiring(&mut self, name: &[u8], value: &[u8], at_ms: i64, limits: &Limits) -> bool {
         self.change_timed(|timed| timed.set(name, value, Some(at_ms), limits))
     }
@@ -368,7 +368,7 @@ impl HashValue {
         }
     }
 
-    /// Removes fields, and keeps only the names of those that existed.
+    /// Removes the named fields. On return, `names` lists only the fields that were actually removed.
     pub fn remove_all(&mut self, names: &mut Vec<Box<[u8]>>) {
         names.retain(|name| self.remove(name));
     }

@@ -89,7 +89,7 @@ impl PlainHash {
         PlainHash::FlatRecords(FlatRecords::from_valid(bytes))
     }
 
-    /// Creates an empty hash for `len` fields from an RDB file.
+    /// Creates an empty hash with a suitable encoding for loading `len` fields from an RDB file.
     pub(super) fn for_loading(len: usize, limits: &Limits) -> Self {
         let mut hash = PlainHash::new();
         hash.expect(len, limits);
@@ -121,7 +121,7 @@ impl PlainHash {
         }
     }
 
-    /// Chooses the encoding before `count` fields are set.
+    /// Prepares to set `count` fields, converting to a table up front if `count` exceeds the listpack limit.
     fn expect(&mut self, count: usize, limits: &Limits) {
         self.convert_if(|_| count > limits.hash_max_listpack_entries);
     }
@@ -187,7 +187,7 @@ impl PlainHash {
         })
     }
 
-    /// Visits a part of the fields, for HSCAN. Returns the next cursor, or 0 at the end.
+    /// Visits the next batch of fields, for HSCAN. Returns the next cursor, or 0 when the scan is complete.
     pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
         match self {
             PlainHash::FlatRecords(flat) => {
@@ -222,7 +222,7 @@ impl PlainHash {
         }
     }
 
-    /// Returns up to `count` different random fields.
+    /// Returns up to `count` distinct random fields.
     pub(super) fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
         let table = match self {
             PlainHash::FlatRecords(flat) => {

@@ -1,4 +1,4 @@
-//! Hashes with expiring fields, in either encoding.
+//! Hashes with expiring fields, stored as flat records when small and as a table when large.
 
 use super::Field;
 use super::plain::PlainHash;
@@ -38,7 +38,7 @@ impl TimedHash {
         }
     }
 
-    /// Requires: no field has an expiry.
+    /// Moves the fields into a plain hash. Requires: no field has an expiry.
     pub(super) fn take_plain(&mut self) -> PlainHash {
         match self {
             TimedHash::FlatRecords(flat) => PlainHash::FlatRecords(flat.take_records()),
@@ -112,7 +112,7 @@ impl TimedHash {
         }
     }
 
-    /// Visits a part of the fields. Returns the next cursor, or 0 at the end.
+    /// Visits the next batch of fields. Returns the next cursor, or 0 when the scan is complete.
     pub(super) fn scan(&self, cursor: u64, visit: impl FnMut(Field<'_>)) -> u64 {
         match self {
             TimedHash::FlatRecords(flat) => {
@@ -162,12 +162,13 @@ impl TimedHash {
         }
     }
 
-    /// Chooses the encoding before `count` fields are set.
+    /// Prepares to set `count` fields, switching to the `hashtable` encoding up front if `count` exceeds the listpack
+    /// limit.
     pub(super) fn expect(&mut self, count: usize, limits: &Limits) {
         self.convert_if(|_| count > limits.hash_max_listpack_entries);
     }
 
-    /// Sets a field with its expiry. Returns `true` if it is new.
+    /// Sets a field's value and expiry. Returns `true` if the field is new.
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>, limits: &Limits) -> bool {
         let (longest, bytes) = (name.len().max(value.len()), name.len() + value.len());
         self.convert_if(|flat| !flat.prepare_for(bytes, longest, limits.hash_max_listpack_value_bytes));

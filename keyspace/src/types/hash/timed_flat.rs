@@ -2,7 +2,7 @@
 //! first expiry or removing the last needs no conversion of the records, and finding the earliest expiry does not scan
 //! them.
 //!
-//! In an entry, it is packed like this:
+//! When stored inline in a keyspace entry, the hash is packed as follows (sizes in bytes):
 //!
 //! ```text
 //!  │ records │ record (2) · expiry (8) │ … │ number of expiries (1) │
@@ -45,7 +45,7 @@ fn split_pack(bytes: &[u8]) -> (&[u8], impl Iterator<Item = Expiry>) {
     (records, expiries)
 }
 
-/// Returns the earliest expiry of a hash that is packed in its entry, without copying it.
+/// Returns the earliest field expiry in a packed hash, without unpacking the hash.
 pub(crate) fn first_packed_ms(bytes: &[u8]) -> Option<i64> {
     split_pack(bytes).1.map(|expiry| expiry.at_ms).min()
 }
@@ -114,7 +114,7 @@ impl TimedFlat {
         })
     }
 
-    /// Sets a field with its expiry. Returns `true` if it is new.
+    /// Sets a field's value and expiry. Returns `true` if the field is new.
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
         let place = self.records.locate(name).map(|(place, _)| place);
         let (is_new, record) = (place.is_none(), [name, value].map(Element::of));

@@ -1,13 +1,13 @@
 //! A large hash with expiring fields.
 //!
 //! ```text
-//!  lasting     packed table: field, value                the table that the hash had before the first expiry
+//!  lasting     packed table: field, value                fields without an expiry (the hash's original table)
 //!  expiring    packed table: field, value, expiry
-//!  deadlines   expiry and hash of each field in `expiring`, in order
+//!  deadlines   expiry and name hash of each field in `expiring`, sorted by expiry
 //! ```
 //!
-//! Each field is in exactly one of the two tables. The cost of an expiry is therefore independent of the field's
-//! length, and unexpired fields can be counted, listed and sampled without visiting expired ones.
+//! Each field is stored only once, in one of the two tables. The memory overhead of an expiry is therefore independent
+//! of the field's length, and unexpired fields can be counted, listed and sampled without visiting expired ones.
 
 use super::Field;
 use crate::defragmenter::Defragmenter;
@@ -92,7 +92,7 @@ impl TimedTable {
 // ---- Changes ---------------------------------------------------------------------------------------------
 
 impl TimedTable {
-    /// Sets a field with its expiry. Returns `true` if it is new.
+    /// Sets a field's value and expiry. Returns `true` if the field is new.
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
         let old_ms = self.expiring.find(name).map(expiry_of);
         self.deadlines.change(name, old_ms, at_ms);
@@ -150,14 +150,14 @@ impl TimedTable {
         bucket.filter(move |&record| deadline.is_of(expiry_of(record), record[0])).map(expiring_field)
     }
 
-    /// Returns the expiring fields in the order of their expiry, without the first `skipped`.
+    /// Iterates over the expiring fields in expiry order, starting at rank `skipped`.
     pub(super) fn by_deadline(&self, skipped: usize) -> impl Iterator<Item = Field<'_>> {
         self.deadlines.distinct_from(skipped).flat_map(|deadline| self.fields_with(deadline))
     }
 
     /// Returns the fields that have not expired.
     pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
-        /// A lookup by deadline takes about as long as reading this many fields in the order of the table.
+        /// The approximate cost of looking up a field by deadline, relative to reading one field in a sequential scan.
         const LOOKUP_COST: usize = 8;
         let (lasting, overdue) = (self.lasting.iter().map(lasting_field), self.overdue_len(now_ms));
         if (self.expiring.len() - overdue) * LOOKUP_COST < self.expiring.len() {

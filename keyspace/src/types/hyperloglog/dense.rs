@@ -1,13 +1,13 @@
-//! Dense registers: six bits each. The first register is in the low bits of the first byte.
+//! The dense HyperLogLog encoding, with six bits per register. The first register is in the low bits of the first byte.
 //!
 //! ```text
 //!  ┌────────┬────────┬────────┬────────┬─
-//!  │11000000│22221111│33333322│55444444│    the high bits are on the left, the digits are registers
+//!  │11000000│22221111│33333322│55444444│    high bits on the left; each digit is a register index
 //!  └────────┴────────┴────────┴────────┴─
 //! ```
 //!
-//! Three bytes contain a group of four registers. If these are expanded to one byte each, in four separate
-//! arrays, the processor can handle many groups in parallel.
+//! Every three bytes hold a *group* of four registers. Bulk operations unpack the registers to one byte each, in four
+//! arrays (one per position in the group), so that SIMD instructions can process many groups at a time.
 
 use super::REGISTERS;
 use super::estimate::Histogram;
@@ -28,7 +28,7 @@ pub(super) fn place_of(index: usize) -> usize {
     index % 4 * GROUPS + index / 4
 }
 
-/// Increases a register to `rank`. Returns false if it is at least as high already.
+/// Raises the register at `index` to `rank`. Returns false if its value is already `rank` or higher.
 pub(super) fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
     let (at, shift) = (index * BITS / 8, index * BITS % 8);
     let low = registers[at];
@@ -46,7 +46,7 @@ pub(super) fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
     true
 }
 
-/// Increases each register in `raised` to its value in the dense `registers`.
+/// Merges the dense `registers` into `raised`, keeping the maximum for each register.
 #[multiversion(targets("x86_64+avx2"))]
 pub fn merge(raised: &mut UnpackedRegisters, registers: &[u8]) {
     let groups: &[[u8; 3]] = &registers.as_chunks().0[..GROUPS];

@@ -55,7 +55,7 @@ fn count_each(counts: &mut [u32; 64], ranks: &[u8; REGISTERS]) {
     }
 }
 
-/// Rounds like `llround` in C. Values out of range become the smallest integer.
+/// Rounds like `llround` in C. Out-of-range values become `i64::MIN`, cast to `u64`.
 fn to_integer(estimate: f64) -> u64 {
     let rounded = estimate.round();
     let fits = rounded.abs() < i64::MAX as f64;

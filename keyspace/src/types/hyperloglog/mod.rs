@@ -9,12 +9,13 @@
 //!  └────────┴──────────┴────────┴───────────────┴───────────┘
 //! ```
 //!
-//! The hash of an element selects one of 16,384 registers. The register contains the maximum number of
-//! trailing zeros in the rest of such hashes, plus one. The encoding is 0 for [`dense`] registers and 1 for
-//! [`sparse`] ones. The cardinality is a cache. Its highest bit means that it is outdated.
+//! The low 14 bits of an element's hash select one of 16,384 registers. The element's *rank* is the number of trailing
+//! zeros in the remaining bits, plus one. Each register holds the highest rank that it has seen. The encoding byte is 0
+//! for [`dense`] registers and 1 for [`sparse`] ones. The cardinality field caches the last estimate, and its highest
+//! bit is set when that estimate is stale.
 //!
-//! The string may contain anything. [`encoding`] checks the header. Dense registers are always valid, and
-//! sparse ones are checked when they are read.
+//! The string is untrusted, because clients can store arbitrary bytes in it. [`encoding`] validates the header. Any bit
+//! pattern is valid for dense registers, and sparse registers are validated as they are read.
 
 mod dense;
 mod estimate;
@@ -29,7 +30,7 @@ const MAGIC: &[u8; 4] = b"HYLL";
 const ENCODING_AT: usize = 4;
 const CARDINALITY_AT: usize = 8;
 const HEADER_BYTES: usize = 16;
-/// Set in the last byte of the cardinality if it is outdated.
+/// The flag, in the last byte of the cached cardinality, that marks the cache as stale.
 const OUT_OF_DATE: u8 = 0x80;
 
 /// The number of bits of a hash that select the register.
@@ -68,7 +69,7 @@ pub fn empty() -> Vec<u8> {
     hll
 }
 
-/// Adds an element. Returns true if a register has changed; then the caller must call [`outdate`]. A sparse
+/// Adds an element. Returns true if a register changed, in which case the caller must call [`outdate`]. A sparse
 /// HyperLogLog becomes dense if it would exceed `sparse_max_bytes`, including the header.
 pub fn add(hll: &mut Vec<u8>, element: &[u8], sparse_max_bytes: usize) -> Result<bool, Corrupt> {
     let (index, rank) = place(element);
@@ -92,7 +93,8 @@ fn raise_sparse(
     match sparse::raise(hll, cursor, index, rank, max_bytes)? {
         sparse::RaiseOutcome::No => Ok(false),
         sparse::RaiseOutcome::Yes => {
-            // Invalidate the cached cardinality now, because the next element may fail.
+            // Invalidate the cached cardinality now: if a later element hits corrupt data, the caller returns early
+            // without doing so.
             outdate(hll);
             Ok(true)
         }
@@ -130,7 +132,7 @@ pub fn cache_cardinality(hll: &mut [u8], cardinality: u64) {
     hll[CARDINALITY_AT..HEADER_BYTES].copy_from_slice(&cardinality.to_le_bytes());
 }
 
-/// Calculates the estimated number of different elements.
+/// Estimates the number of distinct elements, ignoring the cached cardinality.
 pub fn cardinality(hll: &[u8]) -> Result<u64, Corrupt> {
     let mut histogram = estimate::Histogram::default();
     match encoding(hll) {
@@ -155,7 +157,7 @@ fn place(element: &[u8]) -> (usize, u8) {
     (index, rest.trailing_zeros() as u8 + 1)
 }
 
-/// All registers with one byte each, for merging HyperLogLogs.
+/// All registers, unpacked to one byte each, for merging HyperLogLogs.
 pub struct Registers(dense::UnpackedRegisters);
 
 impl Default for Registers {
@@ -173,8 +175,8 @@ impl Registers {
         (0..REGISTERS).map(|index| self.0[dense::place_of(index)])
     }
 
-    /// Increases each register to its value in `hll`. If `hll` is corrupt, the registers before the error are
-    /// increased.
+    /// Merges `hll` into `self`, keeping the maximum for each register. If `hll` is corrupt, `self` may be left
+    /// partially merged.
     pub fn merge(&mut self, hll: &[u8]) -> Result<(), Corrupt> {
         match encoding(hll) {
             Some(Encoding::Dense) => dense::merge(&mut self.0, &hll[HEADER_BYTES..]),
@@ -184,7 +186,8 @@ impl Registers {
                         let register = &mut self.0[dense::place_of(index)];
                         *register = run.rank.max(*register);
                     };
-                    // Nearly all runs have one register, which takes much less time without a loop.
+                    // Handle the first register outside the loop. This is much faster, because nearly all nonzero runs
+                    // have length 1.
                     raise(first);
                     (first + 1..first + run.len).for_each(raise);
                 }
@@ -200,7 +203,8 @@ impl Registers {
         histogram.cardinality()
     }
 
-    /// Replaces the registers of `hll` in the dense format. The cached cardinality does not change.
+    /// Overwrites the registers of `hll` with these values, using the dense encoding. Leaves the cached cardinality
+    /// unchanged.
     pub fn make_dense(&self, hll: &mut Vec<u8>) {
         hll.truncate(HEADER_BYTES);
         hll[ENCODING_AT] = 0;

@@ -1,21 +1,22 @@
-//! Sparse registers: runs of equal values.
+//! The sparse HyperLogLog encoding, in which registers are run-length encoded. A register's value is called its *rank*.
 //!
 //! | byte | run |
 //! |---|---|
 //! | `00xxxxxx` | `x` + 1 zeros |
 //! | `01xxxxxx` `yyyyyyyy` | `xy` + 1 zeros |
-//! | `1vvvvvxx` | `x` + 1 registers of `v` + 1 |
+//! | `1vvvvvxx` | `x` + 1 registers with value `v` + 1 |
 //!
 //! The same registers can be encoded in several ways, and clients can see the difference. This module therefore follows
-//! Redis: a change splits a run, then tries to merge up to five runs, starting with the preceding one.
+//! Redis: updating a register splits its run, then tries to merge up to five runs, starting with the run before the
+//! split.
 //!
-//! **Invariant:** whatever the string contains, no byte after its end is read, and no register after the last
-//! one is written (see CVE-2025-32023).
+//! **Invariant:** even with a corrupt string, this module never reads past the end of the string or writes past the
+//! last register (see CVE-2025-32023).
 
 use super::{Corrupt, HEADER_BYTES, REGISTERS};
 use crate::types::grow_for;
 
-/// The maximum value in a run.
+/// The largest register value that the sparse encoding can represent.
 const RANK_MAX: u8 = 32;
 /// The maximum length of a nonzero run.
 const RANK_RUN_MAX: usize = 4;
@@ -27,9 +28,9 @@ const MERGE_REACH: usize = 5;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Run {
     pub rank: u8,
-    /// At least one.
+    /// The number of registers in the run. Always at least 1.
     pub len: usize,
-    /// Zeros that are encoded with two bytes.
+    /// Whether this is a run of zeros in the two-byte form.
     pub is_long: bool,
 }
 
@@ -39,7 +40,7 @@ impl Run {
     }
 }
 
-/// Returns the run that begins at a byte. `None` at the end, or if its second byte is missing.
+/// Decodes the run at byte offset `at`. Returns `None` at the end of the string, or if a two-byte run is truncated.
 #[inline]
 fn run_at(hll: &[u8], at: usize) -> Option<Run> {
     let byte = *hll.get(at)?;
@@ -88,15 +89,15 @@ impl ReplacementRuns {
     }
 }
 
-/// Appends a run of zeros, at most [`REGISTERS`].
+/// Appends a run of `len` zeros. Requires: `len` is at most [`REGISTERS`].
 pub(super) fn push_zeros(hll: &mut Vec<u8>, len: usize) {
     let mut run = ReplacementRuns::default();
     run.push_run(0, len);
     hll.extend_from_slice(run.as_slice());
 }
 
-/// Returns the runs, even if the number of registers is wrong. If the second byte of the last run is missing,
-/// 0 is used.
+/// Iterates over the runs without validating the total number of registers. If the last run is truncated, its missing
+/// second byte is read as 0.
 pub(super) fn runs(hll: &[u8]) -> impl Iterator<Item = Run> + '_ {
     let mut at = HEADER_BYTES;
     std::iter::from_fn(move || {
@@ -106,8 +107,8 @@ pub(super) fn runs(hll: &[u8]) -> impl Iterator<Item = Run> + '_ {
     })
 }
 
-/// Calls `visit` with each run and its first register. Fails if the number of registers is wrong. All visited
-/// registers exist.
+/// Calls `visit` with each run and the index of its first register. Fails unless the runs cover exactly `REGISTERS`
+/// registers. `visit` never receives a run that extends past the last register.
 pub(super) fn each_run(hll: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corrupt> {
     let (mut at, mut first) = (HEADER_BYTES, 0);
     while at < hll.len() {
@@ -137,11 +138,12 @@ impl Cursor {
 pub(super) enum RaiseOutcome {
     No,
     Yes,
-    /// The dense encoding is necessary.
+    /// The update requires converting to the dense encoding.
     DoesNotFit,
 }
 
-/// Increases a register. The string grows to at most `max_bytes`.
+/// Raises the register at `index` to `rank`, if its value is lower. Returns `DoesNotFit` if `rank` is too large to
+/// encode or the string would grow beyond `max_bytes`.
 pub(super) fn raise(
     hll: &mut Vec<u8>,
     cursor: &mut Cursor,

@@ -5,7 +5,7 @@ use crate::defragmenter::Defragmenter;
 use json::{BlockMover, Value, View};
 use protocol::Module;
 
-/// The size of a typical block, used to estimate the number of allocations.
+/// The typical size of one allocation in a document. `free_effort` uses it to estimate the number of allocations.
 const BYTES_PER_EFFORT: usize = 256;
 
 #[derive(Clone, Default, Debug)]
@@ -53,7 +53,7 @@ impl ValueType for JsonValue {
         }
     }
 
-    /// An empty array or object is kept.
+    /// Always returns false, so that a key that holds an empty array or object is not deleted.
     fn is_empty(&self) -> bool {
         false
     }

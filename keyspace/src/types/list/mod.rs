@@ -2,8 +2,8 @@
 //!
 //! | encoding | data | used |
 //! |---|---|---|
-//! | `listpack` | one listpack | within the limit for a node (`list-max-listpack-size`) |
-//! | `quicklist` | a deque of nodes, of which the inner ones can be compressed | otherwise, and until the list shrinks to half of the limit |
+//! | `listpack` | one listpack | while the list fits in one node (`list-max-listpack-size`) |
+//! | `quicklist` | a deque of nodes; inner nodes may be compressed | beyond that limit, until the list shrinks to half of it |
 
 mod node;
 mod quicklist;
@@ -47,7 +47,7 @@ enum Repr {
     Quicklist(Box<Quicklist>),
 }
 
-/// The encoding, for the RDB format.
+/// A list's encoding, as exposed to the RDB writer.
 pub enum ListEncoding<'a> {
     Listpack(&'a Listpack),
     Quicklist(&'a Quicklist),
@@ -163,15 +163,16 @@ impl ListValue {
         ListValue::from_quicklist(quick, limits)
     }
 
-    /// Creates a list from the nodes of an RDB file. As in Redis, the encoding is chosen afterwards.
+    /// Creates a list from nodes loaded from an RDB file. As in Redis, the result is converted to a listpack if it is a
+    /// single node within the limit.
     pub fn from_quicklist(quick: Quicklist, limits: &Limits) -> Self {
         let mut list = ListValue { repr: Repr::Quicklist(Box::new(quick)) };
         list.shrink_to_listpack(NodeLimit::of(limits));
         list
     }
 
-    /// Creates a list from separate elements, for old RDB types and SORT … STORE. The encoding is chosen
-    /// afterwards.
+    /// Creates a list from individual elements, for old RDB types and SORT … STORE. Builds a quicklist, then converts
+    /// it to a listpack if it is small enough.
     pub fn from_elements<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>, limits: &Limits) -> Self {
         let mut quick = Quicklist::new(limits);
         for element in elements {
@@ -184,7 +185,8 @@ impl ListValue {
 // ---- Conversions -----------------------------------------------------------------------------------------
 
 impl ListValue {
-    /// Changes the encoding if necessary, before `count` elements with a total of `bytes` are added.
+    /// Converts a listpack to a quicklist if adding `count` elements totaling `bytes` bytes would exceed the node
+    /// limit.
     fn before_growing(&mut self, bytes: usize, count: usize, limits: &Limits) {
         let Repr::Listpack(pack) = &mut self.repr else { return };
         let limit = NodeLimit::of(limits);
@@ -195,8 +197,8 @@ impl ListValue {
         }
     }
 
-    /// Changes the encoding if possible, after elements were removed. Only half of the limit is used, so that
-    /// the encoding does not change all the time.
+    /// Converts a quicklist back to a listpack once it has shrunk to half the node limit. The margin keeps a list near
+    /// the limit from switching encodings repeatedly.
     fn after_shrinking(&mut self, limits: &Limits) {
         self.shrink_to_listpack(NodeLimit::of(limits).halved());
     }
@@ -261,14 +263,15 @@ impl ListValue {
         self.after_shrinking(limits);
     }
 
-    /// Passes the element at `index` to `visit`; -1 is the last one. Returns `false` if there is none.
+    /// Passes the element at `index` to `visit`. Negative indices count from the end. Returns `false` if `index` is out
+    /// of range.
     pub fn get_with(&self, index: i64, visit: impl FnMut(Element<'_>)) -> bool {
         absolute_index(index, self.len())
             .map(|index| self.visit(index..index + 1, End::Head, visit))
             .is_some()
     }
 
-    /// Replaces the element at `index`. Returns `false` if there is none.
+    /// Replaces the element at `index`. Returns `false` if `index` is out of range.
     pub fn set(&mut self, index: i64, element: &[u8], limits: &Limits) -> bool {
         self.before_growing(element.len(), 1, limits);
         let replaced = match &mut self.repr {
@@ -293,7 +296,7 @@ impl ListValue {
         replaced
     }
 
-    /// Inserts an element next to the first one that equals `pivot`. Returns `false` if there is none.
+    /// Inserts an element next to the first occurrence of `pivot`. Returns `false` if `pivot` is not found.
     pub fn insert(&mut self, pivot: &[u8], place: InsertSide, element: &[u8], limits: &Limits) -> bool {
         self.before_growing(element.len(), 1, limits);
         match &mut self.repr {
@@ -346,7 +349,7 @@ impl ListValue {
         len - kept.len()
     }
 
-    /// Calls `visit` for the elements at `indices` (see [`index_range`]), beginning at one end.
+    /// Calls `visit` for the elements at `indices` (see [`index_range`]), in reverse order if `from` is the tail.
     #[inline]
     pub fn visit(&self, indices: Range<usize>, from: End, mut visit: impl FnMut(Element<'_>)) {
         self.visit_while(indices, from, |element| {
@@ -370,7 +373,7 @@ impl ListValue {
         };
     }
 
-    /// Returns copies of all elements. They are made node by node.
+    /// Iterates over owned copies of all elements. The copies are made lazily, one node at a time.
     pub fn texts(&self) -> Box<dyn Iterator<Item = Vec<u8>> + '_> {
         let copy = |element: Element<'_>| element.to_vec();
         let copies = move |node: &Node| node.read(0..node.len(), |all| Vec::from_iter(all.map(copy)));
@@ -381,14 +384,14 @@ impl ListValue {
     }
 }
 
-/// Converts an index that can be negative. Returns `None` if it is out of range.
+/// Resolves a possibly negative index to an offset from the head. Returns `None` if it is out of range.
 fn absolute_index(index: i64, len: usize) -> Option<usize> {
     let index = if index < 0 { index.checked_add(i64::try_from(len).ok()?)? } else { index };
     usize::try_from(index).ok().filter(|&index| index < len)
 }
 
-/// Converts an inclusive range of indices that can be negative (LRANGE, LTRIM, ZRANGE). The result is within
-/// `len`, and empty if `stop` is before `start`.
+/// Converts an inclusive range of possibly negative indices (LRANGE, LTRIM, ZRANGE) to a half-open range. The result is
+/// clamped to `0..len`, and is empty if `stop` is before `start`.
 pub fn index_range(start: i64, stop: i64, len: usize) -> Range<usize> {
     let signed_len = i64::try_from(len).unwrap_or(i64::MAX);
     let absolute = |index: i64| if index < 0 { index.saturating_add(signed_len) } else { index };

@@ -33,7 +33,7 @@ struct Blob {
     bytes: Box<[u8]>,
     /// The number of elements in the listpack; `None` for a plain node.
     listpack_len: Option<NonZeroU32>,
-    /// The size before the compression; `None` if the bytes are not compressed.
+    /// The uncompressed size in bytes, or `None` if `bytes` is not compressed.
     original_bytes: Option<NonZeroU32>,
 }
 
@@ -43,7 +43,7 @@ impl Blob {
         Cow::Owned(lzf::decompress(&self.bytes, len.get() as usize).expect("the node has compressed them"))
     }
 
-    /// Requires: the node is not plain.
+    /// Decompresses the listpack. Requires: the node is not plain.
     fn to_listpack(&self) -> Listpack {
         Listpack::from_valid(self.original().into_owned().into())
     }
@@ -91,7 +91,7 @@ impl Node {
         }
     }
 
-    /// Returns [`Node::to_bytes`] in LZF, if the node is compressed.
+    /// Returns the LZF-compressed form of [`Node::to_bytes`], or `None` if the node is not compressed.
     pub fn as_compressed(&self) -> Option<&[u8]> {
         match &self.0 {
             Repr::Blob(blob) if blob.original_bytes.is_some() => Some(&blob.bytes),
@@ -194,8 +194,8 @@ impl Node {
     }
 }
 
-/// Finds up to `most` elements equal to `text`, searching from the end `from`. Returns their indices in ascending
-/// order.
+/// Finds up to `most` elements equal to `text`, searching backward if `from` is the tail. Returns their indices in
+/// ascending order.
 pub(super) fn matches<'a>(
     elements: impl DoubleEndedIterator<Item = Element<'a>>,
     len: usize,
@@ -217,14 +217,14 @@ impl From<PackedNode> for Node {
     }
 }
 
-/// A node that can have several elements.
+/// An uncompressed node that can hold multiple elements.
 #[derive(Clone, Debug)]
 pub struct PackedNode {
     chunk: Arc<Chunk>,
     /// The number of elements. It is stored outside the chunk, so that a search by index can skip nodes without
     /// dereferencing their chunks.
     len: u32,
-    /// The size as a listpack, to which `list-max-listpack-size` refers.
+    /// The size that the node would have as a listpack. `list-max-listpack-size` applies to this size.
     listpack_bytes: u32,
 }
 
@@ -234,7 +234,7 @@ impl PackedNode {
         PackedNode { chunk, len: 0, listpack_bytes: listpack::EMPTY_BYTES as u32 }
     }
 
-    /// `expected_bytes` is an estimate of the memory that the elements need.
+    /// Creates a node from `elements`. `expected_bytes` is the capacity to preallocate.
     pub fn of<'a>(elements: impl Iterator<Item = Element<'a>>, expected_bytes: usize) -> PackedNode {
         let (mut chunk, mut len, mut listpack_bytes) =
             (Chunk::with_capacity(expected_bytes), 0, listpack::EMPTY_BYTES);
@@ -251,7 +251,7 @@ impl PackedNode {
         self.len as usize
     }
 
-    /// Returns the bytes that the elements need in memory.
+    /// Returns the in-memory size of the elements in bytes.
     pub fn byte_len(&self) -> usize {
         self.chunk.byte_len()
     }
@@ -272,8 +272,8 @@ impl PackedNode {
         self.chunk.iter()
     }
 
-    /// Returns the position `count` elements after `from`. `rest` is the number of elements between that position and
-    /// the end. If it is less than `count`, searches backward from the end.
+    /// Returns the position `count` elements after `from`. `rest` is the number of elements between the target and the
+    /// end of the node. If `rest` is less than `count`, walks backward from the end instead.
     #[inline]
     fn seek(&self, from: Pos, count: usize, rest: usize) -> Pos {
         if count <= rest { self.chunk.after(from, count) } else { self.chunk.before(self.chunk.end(), rest) }
@@ -336,7 +336,7 @@ impl PackedNode {
         }
     }
 
-    /// Frees unused memory, unless a snapshot shares it.
+    /// Frees unused capacity, unless the chunk is shared with a snapshot.
     pub fn shrink_to_fit(&mut self) {
         if let Some(chunk) = Arc::get_mut(&mut self.chunk) {
             chunk.shrink_to_fit();
@@ -344,7 +344,7 @@ impl PackedNode {
     }
 }
 
-/// An iterator over a part of a node, or of a list that is one listpack.
+/// An iterator over a range of elements in a quicklist node or a listpack-encoded list.
 #[derive(Clone)]
 pub(super) enum NodeIter<'a> {
     Chunk(chunk::Iter<'a>),
@@ -353,7 +353,7 @@ pub(super) enum NodeIter<'a> {
 }
 
 impl NodeIter<'_> {
-    /// Calls `visit` for the elements, beginning at one end, until it returns `Break`.
+    /// Calls `visit` for each element until `visit` returns `Break`. Iterates in reverse if `from` is the tail.
     #[inline]
     pub(super) fn visit(
         mut self,

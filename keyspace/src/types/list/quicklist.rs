@@ -1,7 +1,7 @@
 //! The quicklist: a deque of [`Node`]s.
 //!
-//! Clients can see how the elements are distributed (DUMP, and the change of the encoding back to
-//! `listpack`). The rules for filling, splitting and merging nodes therefore match Redis, except for
+//! Node boundaries are visible to clients: they appear in DUMP output, and determine when a list converts back to
+//! `listpack`. The rules for filling, splitting and merging nodes therefore match Redis, except for
 //! [`NodeLimit::memory_bytes`].
 
 use super::node::{Node, PackedNode, matches};
@@ -58,8 +58,8 @@ impl NodeLimit {
         }
     }
 
-    /// Returns whether a single-node list of this size may use the `listpack` encoding. Unlike in `is_exceeded`, an
-    /// element limit does not imply a byte limit.
+    /// Returns whether a single-node list of this size may use the `listpack` encoding. Unlike `is_exceeded`, this
+    /// ignores the byte size when the limit is an element count.
     pub(super) fn admits(self, bytes: usize, count: usize) -> bool {
         match self {
             NodeLimit::Bytes(limit) => bytes <= limit,
@@ -74,7 +74,7 @@ const LONG_NODES: usize = 8;
 /// The maximum size to preallocate for a new node.
 const MOST_ROOM_BYTES: usize = 16 * 1024;
 
-/// Creates a node with one element, and memory for `room_bytes`.
+/// Creates a node that holds one element. A packed node is preallocated with a capacity of `room_bytes`.
 fn node_of(element: &[u8], limits: &Limits, room_bytes: usize) -> Node {
     if is_plain(element, limits) {
         return Node::plain(element);
@@ -84,8 +84,8 @@ fn node_of(element: &[u8], limits: &Limits, room_bytes: usize) -> Node {
     packed.into()
 }
 
-/// Inserts an element into a node. Returns `false` if it does not fit. With `compresses`, [`NodeLimit::memory_bytes`]
-/// is ignored, because compression changes the allocation size anyway.
+/// Inserts an element into a node. Returns `false` if it does not fit. If the list uses compression (`compresses`),
+/// [`NodeLimit::memory_bytes`] is ignored, because compression changes the allocation size anyway.
 fn try_insert(node: &mut Node, index: usize, text: &[u8], limits: &Limits, compresses: bool) -> bool {
     let Some(packed) = node.packed_mut().filter(|_| !is_plain(text, limits)) else { return false };
     let (limit, element) = (NodeLimit::of(limits), Element::of(text));
@@ -102,6 +102,8 @@ fn is_plain(element: &[u8], limits: &Limits) -> bool {
     element.len() >= limits.list_plain_node_bytes
 }
 
+/// A list stored as a deque of nodes.
+///
 /// **Invariant:** no node is empty, and `len` is the sum of the nodes' lengths.
 ///
 /// **Invariant:** a node is compressed if and only if it is an inner node and compression saves memory. See
@@ -110,11 +112,12 @@ fn is_plain(element: &[u8], limits: &Limits) -> bool {
 pub struct Quicklist {
     nodes: VecDeque<Node>,
     len: usize,
-    /// As in Redis, a list keeps the `list-compress-depth` with which it became a quicklist.
+    /// The `list-compress-depth` in effect when the quicklist was created. As in Redis, later configuration changes do
+    /// not affect it.
     compress_depth: usize,
 }
 
-/// The position of an element: the node, and the index in it.
+/// The position of an element: a node index, and the element's index within that node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Cursor {
     node: usize,
@@ -191,8 +194,8 @@ impl Quicklist {
 // ---- Compression -----------------------------------------------------------------------------------------
 
 impl Quicklist {
-    /// Restores the compression invariant after a change, for the nodes in `changed` and any that crossed the
-    /// compression depth. `old_count` is the number of nodes before the change.
+    /// Restores the compression invariant after a change. Checks the nodes in `changed`, and any nodes that moved into
+    /// or out of the uncompressed region at either end. `old_count` is the number of nodes before the change.
     fn finish_change(&mut self, changed: Range<usize>, old_count: usize) {
         let (depth, count) = (self.compress_depth, self.nodes.len());
         if self.nodes.capacity() > 4 * count + LONG_NODES {
@@ -316,7 +319,7 @@ impl Quicklist {
         self.finish_change(0..0, old_count);
     }
 
-    /// Returns the list as a listpack, if it has only one node, and this is within the limit.
+    /// Returns the list as a listpack, if it consists of a single packed node within `limit`.
     pub(super) fn to_listpack(&self, limit: NodeLimit) -> Option<Listpack> {
         let only = self.nodes.front().filter(|_| self.nodes.len() == 1)?.as_packed()?;
         limit.admits(only.listpack_bytes(), only.len()).then(|| only.to_listpack())
@@ -369,7 +372,7 @@ impl Quicklist {
         }
     }
 
-    /// Inserts an element next to the first one that equals `pivot`. Returns `false` if there is none.
+    /// Inserts an element next to the first occurrence of `pivot`. Returns `false` if `pivot` is not found.
     pub fn insert(&mut self, pivot: &[u8], place: InsertSide, element: &[u8], limits: &Limits) -> bool {
         let found = self.nodes.iter().enumerate().find_map(|(node, content)| {
             let offset = content.matches(End::Head, 1, pivot).pop()?;
@@ -461,7 +464,8 @@ impl Quicklist {
         true
     }
 
-    /// Removes up to `most` elements equal to `text`, beginning at one end.
+    /// Removes up to `most` elements equal to `text`, searching backward if `from` is the tail. Returns the number
+    /// removed.
     pub fn remove(&mut self, from: End, most: usize, text: &[u8]) -> usize {
         let count = self.nodes.len();
         let index_of = |step| if from == End::Head { step } else { count - 1 - step };
@@ -490,7 +494,8 @@ impl Quicklist {
     }
 }
 
-/// Removes up to `most` elements equal to `text` from a listpack, beginning at one end.
+/// Removes up to `most` elements equal to `text` from a listpack, searching backward if `from` is the tail. Returns the
+/// number removed.
 pub(super) fn remove_from_pack(pack: &mut Listpack, from: End, most: usize, text: &[u8]) -> usize {
     let indices = matches(pack.iter(), pack.len(), from, most, text);
     match indices[..] {

@@ -1,4 +1,4 @@
-//! Large integers, for reading and printing 80-bit floats exactly.
+//! Arbitrary-precision integers, for parsing and printing 80-bit floats exactly.
 
 use std::cmp::Ordering;
 

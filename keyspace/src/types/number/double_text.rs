@@ -1,21 +1,21 @@
 //! Converts doubles to text, exactly like Redis 7.2.
 //!
 //! Redis uses Grisu2 (Florian Loitsch, "Printing Floating-Point Numbers Quickly and Accurately with
-//! Integers", PLDI 2010). The result always represents the same double, but in about one of a thousand cases,
-//! it does not have the fewest possible digits. So an optimal algorithm would have different results. This
-//! module uses the same algorithm, powers of ten, rounding and layout.
+//! Integers", PLDI 2010). Its output always parses back to the same double, but for about one value in a thousand it is
+//! not the shortest possible. An algorithm that always finds the shortest output would therefore differ from Redis, so
+//! this module uses Grisu2 with the same powers of ten, rounding and layout.
 
 use super::powers_of_ten::{FIRST_EXPONENT, POWERS, STEP};
 use super::{MAX_I64_TEXT, double_as_i64};
 
-/// Returns the text of a double in replies and listpacks: `3`, `0.1`, `1e+21`, `-0`, `inf`, `nan`.
+/// Formats a double as it appears in replies and listpacks: `3`, `0.1`, `1e+21`, `-0`, `inf`, `nan`.
 pub fn double_text(value: f64) -> Vec<u8> {
     let mut out = Vec::with_capacity(MAX_I64_TEXT + 4);
     append_double(&mut out, value);
     out
 }
 
-/// Appends the text of a double.
+/// Like `double_text`, but appends to `out`.
 pub fn append_double(out: &mut Vec<u8>, value: f64) {
     match double_as_i64(value) {
         Some(integer) if integer != 0 => {
@@ -68,7 +68,8 @@ impl Digits {
         }
     }
 
-    /// Appends the number. Uses the scientific format if there would be more than a few additional zeros.
+    /// Appends the number to `out`. Uses scientific notation if fixed notation would need more than a few padding
+    /// zeros.
     fn append_to(&self, out: &mut Vec<u8>, negative: bool) {
         let len = self.len as i32;
         let magnitude = (self.exponent + len - 1).abs();
@@ -119,14 +120,14 @@ impl Digits {
         let value = ScaledFloat::normalized(fraction, exponent).times(power);
         let mut upper = upper.times(power);
         let mut lower = lower.times(power);
-        // The product can be wrong by one unit, so make the interval smaller on both sides.
+        // Each product can be off by one unit in the last place, so narrow the interval at both ends.
         upper.mantissa -= 1;
         lower.mantissa += 1;
         Self::between(value, upper, lower.mantissa, -decimal_exponent)
     }
 
-    /// Returns a number between `lower` and `upper` with few digits, as close to `value` as possible with
-    /// this number of digits.
+    /// Generates just enough digits to fall between `lower` and `upper`, then adjusts the last digit to get as close to
+    /// `value` as possible.
     fn between(value: ScaledFloat, upper: ScaledFloat, lower: u64, exponent: i32) -> Self {
         let mut digits = Digits { digits: [0; 20], len: 0, exponent };
         let to_value = upper.mantissa - value.mantissa;
@@ -199,7 +200,7 @@ impl ScaledFloat {
         ScaledFloat { mantissa: mantissa << (exponent - shift - at_exponent), exponent: at_exponent }
     }
 
-    /// Returns the upper half of the product, rounded.
+    /// Multiplies two numbers, rounding the 128-bit product of their mantissas to its upper 64 bits.
     fn times(self, other: ScaledFloat) -> Self {
         let product = u128::from(self.mantissa) * u128::from(other.mantissa);
         let rounded = (product + (1 << 63)) >> 64;
@@ -209,7 +210,7 @@ impl ScaledFloat {
 
 const HIDDEN_BIT: u64 = 1 << 52;
 
-/// Splits a double into an integer and a binary exponent.
+/// Splits a double into an integer mantissa and a binary exponent.
 fn decompose(value: f64) -> (u64, i32) {
     let bits = value.to_bits();
     let fraction = bits & (HIDDEN_BIT - 1);

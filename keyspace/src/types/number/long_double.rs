@@ -1,17 +1,17 @@
 //! The 80-bit floats used by INCRBYFLOAT and HINCRBYFLOAT: C's `long double` on x86, with a
 //! mantissa of 64 bits and an exponent of 15 bits.
 //!
-//! Parsing, addition and printing round exactly like the x87 unit and glibc (to nearest, ties to even). So a
-//! counter has the same digits in Redis and here.
+//! Parsing, addition and printing round exactly like the x87 FPU and glibc (to nearest, ties to even), so results match
+//! Redis digit for digit.
 
 use super::big::BigUint;
 use super::{HexNumber, hex_mantissa, special, split_digits, split_exponent, split_sign, strip_hex_prefix};
 
 /// The exponent of the lowest bit of the smallest subnormal number.
 const MIN_EXPONENT: i32 = -16_445;
-/// The exponent of the lowest bit of the greatest numbers.
+/// The exponent of the lowest mantissa bit of the largest finite number.
 const MAX_EXPONENT: i32 = 16_383 - 63;
-/// Longer inputs are rejected, as in Redis.
+/// The maximum input length in bytes. Longer inputs are rejected, as in Redis.
 const MAX_TEXT_LEN: usize = 5 * 1024 - 1;
 /// The maximum number of printed digits after the point.
 const FRACTION_DIGITS: u32 = 17;
@@ -72,8 +72,8 @@ impl LongDouble {
         LongDouble { negative: !self.negative, ..self }
     }
 
-    /// Parses the same texts as Redis: decimal or hexadecimal numbers, and `inf`. Spaces, NaN, overflow and
-    /// underflow are errors.
+    /// Parses the same syntax as Redis: decimal or hexadecimal numbers, and `inf`. Returns `None` on whitespace, NaN,
+    /// overflow or underflow.
     pub fn parse(text: &[u8]) -> Option<Self> {
         if text.len() > MAX_TEXT_LEN {
             return None;
@@ -125,7 +125,7 @@ impl LongDouble {
     }
 }
 
-/// Appends `mantissa` / 2^`shift`, rounded to 17 digits after the point. `shift` is not 0.
+/// Appends `mantissa` / 2^`shift`, rounded to 17 decimal places. Requires: `shift` is nonzero.
 fn append_fixed(out: &mut Vec<u8>, mantissa: u64, shift: u32) {
     let mut integer = mantissa.checked_shr(shift).unwrap_or(0);
     let rest = mantissa - integer.checked_shl(shift).unwrap_or(0);
@@ -145,8 +145,8 @@ fn append_fixed(out: &mut Vec<u8>, mantissa: u64, shift: u32) {
     }
 }
 
-/// Returns `value` / 2^`shift`, rounded to the nearest integer, ties to even. `sticky` means that the exact
-/// value is slightly greater.
+/// Returns `value` / 2^`shift`, rounded to the nearest integer, ties to even. `sticky` means that nonzero low bits were
+/// already dropped from `value`, so an apparent tie rounds up.
 fn round_shift(value: u128, sticky: bool, shift: u32) -> u128 {
     match shift {
         0 => value,
@@ -169,7 +169,7 @@ fn round(value: u128, sticky: bool, exponent: i32) -> Magnitude {
         mantissa >>= 1;
         exponent += 1;
     }
-    // The mantissa may have leading zeros, so the exponent of the highest bit is compared.
+    // Check for overflow using the exponent of the highest set bit, because the mantissa may have leading zeros.
     if mantissa != 0 && exponent - mantissa.leading_zeros() as i32 + 64 > MAX_EXPONENT {
         return Magnitude::Infinite;
     }
@@ -206,7 +206,7 @@ fn add_finite(left: (bool, u64, i32), right: (bool, u64, i32)) -> LongDouble {
     } else {
         (small.0, low - high)
     };
-    // The sum of opposite numbers is +0. The result is -0 only if both operands are.
+    // Exact cancellation gives +0. The result is -0 only if both operands are -0.
     let negative = if value == 0 { left.0 && right.0 } else { negative };
     LongDouble { negative, magnitude: round(value, false, exponent) }
 }
@@ -235,15 +235,16 @@ fn parse_decimal(text: &[u8]) -> Option<Magnitude> {
     in_range(divide(dividend, divisor))
 }
 
-/// Returns `digits` × 10^`exponent` without big numbers. Works for the usual counters: nonzero, with up to 18 digits
-/// after the point, and 38 in all.
+/// Fast path: computes `digits` × 10^`exponent` without `BigUint`. Returns `None` unless the digits form a nonzero
+/// `u128` (about 38 digits) and there are 0 to 18 decimal places, which covers typical counters.
 fn parse_short<'a>(mut digits: impl Iterator<Item = &'a u8>, exponent: i32) -> Option<Magnitude> {
     let dividend =
         digits.try_fold(0u128, |n, digit| n.checked_mul(10)?.checked_add(u128::from(digit - b'0')))?;
     if dividend == 0 || !(-18..=0).contains(&exponent) {
         return None;
     }
-    // The divisor has at most 60 bits, so the quotient has more bits than the mantissa.
+    // The scaled dividend has 128 bits and the divisor at most 60, so the quotient has enough bits to round correctly
+    // to a 64-bit mantissa.
     let (divisor, shift) = (10u128.pow(exponent.unsigned_abs()), dividend.leading_zeros());
     let scaled = dividend << shift;
     Some(round(scaled / divisor, !scaled.is_multiple_of(divisor), -(shift as i32)))
@@ -272,7 +273,7 @@ fn parse_hex(text: &[u8]) -> Option<Magnitude> {
     in_range(round(mantissa, sticky, exponent.saturating_add(shift)))
 }
 
-/// Returns `None` after an overflow or underflow.
+/// Returns `None` if `magnitude` overflowed to infinity or underflowed to zero.
 fn in_range(magnitude: Magnitude) -> Option<Magnitude> {
     match magnitude {
         Magnitude::Infinite | Magnitude::Finite { mantissa: 0, .. } => None,

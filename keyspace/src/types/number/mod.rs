@@ -10,17 +10,17 @@ pub use long_double::LongDouble;
 /// Accepts only the canonical form of an integer, so a collection can store the integer instead of the text.
 pub use protocol::number::parse_i64;
 
-/// The maximum length of the text of an `i64`, including the sign.
+/// The maximum length of an `i64` in decimal, including the sign.
 pub const MAX_I64_TEXT: usize = 20;
 
-/// Returns the length of the text of an `i64`.
+/// Returns the length of `value` in decimal, including any minus sign.
 pub fn i64_text_len(value: i64) -> usize {
     let digits = value.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1;
     digits + usize::from(value < 0)
 }
 
-/// Converts a double to an integer if it has the same value. Returns `None` beyond half of the range of
-/// `i64`. -0 becomes 0.
+/// Converts a double to an integer. Returns `None` if the conversion is inexact or the magnitude exceeds 2^62. Negative
+/// zero becomes 0.
 pub fn double_as_i64(value: f64) -> Option<i64> {
     const LIMIT: f64 = (i64::MAX / 2) as f64;
     if !(-LIMIT..=LIMIT).contains(&value) {
@@ -30,11 +30,11 @@ pub fn double_as_i64(value: f64) -> Option<i64> {
     (integer as f64 == value).then_some(integer)
 }
 
-/// The result of `strtod` in C for a whole text.
+/// The result of parsing an entire string as C's `strtod` would.
 #[derive(Clone, Copy, PartialEq, Debug)]
 struct Strtod {
     value: f64,
-    /// There was an overflow or underflow.
+    /// Whether the value overflowed or underflowed.
     out_of_range: bool,
 }
 
@@ -77,19 +77,19 @@ pub fn parse_double(text: &[u8]) -> Option<f64> {
     strtod(text).filter(|number| !number.out_of_range && !number.value.is_nan()).map(|number| number.value)
 }
 
-/// Parses a bound of a score range. Leading white space is ignored, the empty text is 0, and an overflow is
+/// Parses a bound of a score range. Leading whitespace is ignored, an empty string parses as 0, and overflow yields
 /// infinity. NaN is an error.
 pub fn parse_double_bound(text: &[u8]) -> Option<f64> {
     lenient(text).map(|number| number.value).filter(|value| !value.is_nan())
 }
 
-/// Parses a weight of SORT, like [`parse_double_bound`], but overflow and underflow are errors.
+/// Parses a SORT weight. Like [`parse_double_bound`], but overflow and underflow are errors.
 pub fn parse_double_weight(text: &[u8]) -> Option<f64> {
     lenient(text).filter(|number| !number.out_of_range && !number.value.is_nan()).map(|number| number.value)
 }
 
 fn lenient(text: &[u8]) -> Option<Strtod> {
-    // A C string ends at the first NUL.
+    // Ignore everything from the first NUL onward, because Redis parses the input as a C string.
     let text = text.split(|&byte| byte == 0).next().unwrap_or_default();
     if text.is_empty() {
         return Some(Strtod { value: 0.0, out_of_range: false });
@@ -121,14 +121,14 @@ fn strtod(text: &[u8]) -> Option<Strtod> {
     Some(Strtod { value: if negative { -parsed.value } else { parsed.value }, ..parsed })
 }
 
-/// Parses up to 15 bytes: digits, and at most one point. Most scores are such numbers. An `f64` represents the digits and the
-/// power of ten exactly, so their quotient is rounded correctly.
+/// Fast path for most scores: parses up to 15 bytes of digits with at most one decimal point. At this length, an `f64`
+/// represents both the digits and the power of ten exactly, so their quotient is correctly rounded.
 fn short_decimal(text: &[u8]) -> Option<f64> {
     const LEN_MAX: usize = 15;
     if text.len() > LEN_MAX || !text.first()?.is_ascii_digit() {
         return None;
     }
-    // The divisor is 0 before the point.
+    // `divisor` stays 0 until the decimal point is seen.
     let (mut digits, mut divisor) = (0i64, 0i64);
     for &byte in text {
         match byte {
@@ -166,7 +166,7 @@ fn special(text: &[u8]) -> Option<f64> {
     }
 }
 
-/// Whether a text is allowed after `nan`: nothing, or a payload in parentheses.
+/// Returns whether `text` may follow `nan`: it must be empty, or a payload in parentheses.
 fn is_nan_suffix(text: &[u8]) -> bool {
     match text {
         [] => true,
@@ -184,7 +184,7 @@ struct Digits<'a> {
     rest: &'a [u8],
 }
 
-/// Splits a text after its digits. There must be at least one.
+/// Splits `text` into integer digits, fraction digits and the remainder. Returns `None` if there are no digits.
 fn split_digits(text: &[u8], is_digit: impl Fn(u8) -> bool) -> Option<Digits<'_>> {
     let run = |text: &[u8]| text.iter().position(|&byte| !is_digit(byte)).unwrap_or(text.len());
     let (integer, rest) = text.split_at(run(text));
@@ -250,8 +250,8 @@ fn scale_to_double(mantissa: u128, sticky: bool, exponent: i32) -> f64 {
     if mantissa == 0 {
         return 0.0;
     }
-    // The position of the lowest bit of the result: 53 bits below the highest one, but not below that of
-    // subnormal numbers.
+    // Find the lowest mantissa bit to keep. A normal double keeps 53 significant bits, and a subnormal keeps none below
+    // 2^-1074.
     let top = 127 - mantissa.leading_zeros() as i32;
     let lowest = (top - 52).max((-1074i32).saturating_sub(exponent));
     if lowest <= 0 {

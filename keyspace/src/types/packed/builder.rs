@@ -7,9 +7,9 @@ use crate::linear::bucket_of;
 /// The maximum overhead of a block, excluding records and tags.
 const BLOCK_HEADER_BYTES: usize = 4;
 
-/// The records of a table that is not built yet.
+/// Collects records, then builds a `PackedTable` from them.
 pub(crate) struct Builder<const PARTS: usize> {
-    /// All records, in the format of a bucket.
+    /// All records, concatenated and encoded as they are in a bucket.
     bytes: Vec<u8>,
     places: Vec<RecordOffset>,
 }
@@ -56,14 +56,14 @@ impl<const PARTS: usize> Builder<PARTS> {
         (&record[..len], parts[0])
     }
 
-    /// Returns the number of buckets that a table has after inserting these records.
+    /// Estimates how many buckets the table would have if the records were inserted one at a time.
     fn bucket_count(&self) -> usize {
         let records: usize = self.places.iter().map(|place| self.record(place).0.len() + 1).sum();
         let by_bytes = records.div_ceil(MAX_BYTES - BLOCK_HEADER_BYTES).min(STEPS * self.places.len());
         self.places.len().div_ceil(MAX_RECORDS).max(by_bytes)
     }
 
-    /// Sorts the records by bucket, and returns the end of each bucket.
+    /// Sorts `places` by bucket, and returns the index in `places` at which each bucket ends.
     fn sort_by_bucket(&mut self) -> Vec<usize> {
         let count = self.bucket_count();
         let bucket = |place: &RecordOffset| bucket_of(place.hash as usize, count);

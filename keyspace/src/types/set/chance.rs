@@ -8,7 +8,7 @@ use crate::types::random::{Selection, distinct_indices};
 use crate::types::{ExpiringFields, Limits};
 use std::collections::BTreeSet;
 
-/// If SPOP removes at least this many times as many members as it keeps, the set is rebuilt from the kept members.
+/// SPOP rebuilds the set from the remaining members if the ratio of removed to remaining members is at least this high.
 const REBUILD_FACTOR: usize = 5;
 
 impl SetValue {
@@ -30,7 +30,7 @@ impl SetValue {
         (0..count).filter_map(|_| self.random(rng)).collect()
     }
 
-    /// Returns up to `count` different random members.
+    /// Returns up to `count` distinct random members.
     pub fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Element<'_>> {
         match &self.repr {
             Repr::Intset(ints) => {
@@ -67,8 +67,8 @@ impl SetValue {
 
     /// Removes and returns up to `count` random members that have not expired.
     ///
-    /// If few members are left, a new set is built from them, as in Redis. So the encoding can change from
-    /// `hashtable` to `listpack`.
+    /// As in Redis, the set is rebuilt if few members remain, which can change its encoding from `hashtable` to
+    /// `listpack`.
     pub fn pop_many(
         &mut self,
         count: usize,
@@ -97,7 +97,7 @@ impl SetValue {
         }
     }
 
-    /// Removes members of a small set. They must be in the order of the set.
+    /// Removes `chosen` from an intset or listpack. Requires: `chosen` is in the set's iteration order.
     fn remove_chosen(&mut self, chosen: &[Vec<u8>]) {
         let mut chosen = chosen.iter().peekable();
         let mut is_chosen = |member: Element<'_>| chosen.next_if(|next| member.is(next)).is_some();

@@ -43,7 +43,7 @@ enum Repr {
     Fields(Box<HashValue>),
 }
 
-/// The encoding, for the RDB format. The members of a table are returned by [`SetValue::iter`].
+/// A view of a set's encoded data, for writing RDB files. For `Table`, use [`SetValue::iter`] to read the members.
 pub enum SetEncoding<'a> {
     Intset(&'a Intset),
     Listpack(&'a FlatRecords<1>),
@@ -165,7 +165,7 @@ impl FromPack for SetValue {
 // ---- Loading ---------------------------------------------------------------------------------------------
 
 impl SetValue {
-    /// Creates an empty set for `len` members from an RDB file.
+    /// Creates an empty set with an encoding suitable for loading `len` members from an RDB file.
     pub fn for_loading(len: usize, limits: &Limits) -> Self {
         if len > max_intset_entries(limits) {
             return SetValue { repr: Repr::Table(Box::default()) };
@@ -194,16 +194,16 @@ impl SetValue {
     }
 }
 
-/// Collects the members of a new set. If there are many, this is faster than inserting them into a set.
+/// Builds a set in bulk. For a large set, this is faster than inserting the members one at a time.
 #[derive(Default)]
 pub struct SetBuilder {
     set: SetValue,
-    /// All members, when the set needs a table.
+    /// Takes over all members from `set` once it outgrows the compact encodings.
     table: Option<Builder<1>>,
 }
 
 impl SetBuilder {
-    /// Adds a member, which can be a duplicate.
+    /// Adds a member. Duplicates are ignored.
     pub fn push(&mut self, member: Element<'_>, limits: &Limits) {
         let mut buffer = itoa::Buffer::new();
         if let Some(table) = &mut self.table {
@@ -226,7 +226,7 @@ impl SetBuilder {
 
 // ---- Conversions -----------------------------------------------------------------------------------------
 
-/// Returns the limit for intsets, which is at most 2^30.
+/// Returns `set-max-intset-entries`, capped at 2^30.
 fn max_intset_entries(limits: &Limits) -> usize {
     limits.set_max_intset_entries.min(1 << 30)
 }
@@ -249,7 +249,7 @@ impl SetValue {
         };
     }
 
-    /// Changes the encoding if necessary, before `count` members are added.
+    /// Prepares to add `count` members: converts to a table if that many would not fit the current encoding.
     fn expect(&mut self, count: usize, limits: &Limits) {
         let is_too_large = match &self.repr {
             Repr::Intset(_) => count > limits.set_max_intset_entries,
@@ -355,7 +355,7 @@ impl SetValue {
         }
     }
 
-    /// Prefetches what the lookups of these members will read.
+    /// Prefetches the buckets needed to look up `members`.
     pub fn prefetch<'m>(&self, members: impl Iterator<Item = Element<'m>>) {
         if let Repr::Table(table) = &self.repr {
             table.prefetch(members.map(|member| crate::hash::hash(member.text(&mut itoa::Buffer::new()))));
@@ -381,7 +381,7 @@ impl SetValue {
         })
     }
 
-    /// Visits a part of the members, for SSCAN. Returns the next cursor, or 0 at the end.
+    /// Visits the next batch of members for SSCAN. Returns the next cursor, or 0 at the end.
     pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>)) -> u64 {
         match &self.repr {
             Repr::Table(table) => table.scan(cursor, |[member]| visit(Element::Bytes(member))),
@@ -420,7 +420,7 @@ impl<'a> Iterator for Members<'a> {
     }
 }
 
-/// Adds a member to a table. Returns `false` if it exists.
+/// Adds a member to a table. Returns `false` if the member was already present.
 fn insert_in_table(table: &mut PackedTable<1>, member: &[u8]) -> bool {
     table.find(member).is_none() && table.insert([member])
 }

@@ -23,13 +23,13 @@ const UNKNOWN: i64 = -1;
 #[derive(Clone, Default, Debug)]
 pub struct Group {
     pub(super) last_id: StreamId,
-    /// Can be [`UNKNOWN`].
+    /// The number of stream entries up to and including `last_id`, or [`UNKNOWN`].
     entries_read: i64,
     pending: OrderedMap<StreamId, PendingEntry>,
     names: NameMap<ConsumerId>,
-    /// The consumers by index.
+    /// The consumers, indexed by `ConsumerId`. A removed consumer leaves `None`.
     consumers: Vec<Option<Consumer>>,
-    /// The indices of removed consumers, which are used again.
+    /// The indices of removed consumers, available for reuse.
     free_ids: Vec<ConsumerId>,
     queue: Option<Box<ClaimQueue>>,
 }
@@ -40,12 +40,13 @@ pub struct PendingEntry {
     pub delivery_time_ms: i64,
     pub delivery_count: u64,
     owner: ConsumerId,
-    /// Orders entries with the same delivery time in the group's queue. 0 if there is no queue.
+    /// Breaks ties between entries with the same delivery time in the group's `ClaimQueue`. 0 if the group has no
+    /// queue.
     pub(super) sequence: u32,
 }
 
 impl PendingEntry {
-    /// Whether XNACK has taken the entry from its consumer. Its delivery time is 0 then.
+    /// Whether XNACK has released the entry. A released entry has no owner and a delivery time of 0.
     pub fn is_released(&self) -> bool {
         self.owner == NO_OWNER
     }
@@ -123,7 +124,7 @@ impl Group {
         self.consumers.get_mut(id as usize)?.as_mut()
     }
 
-    /// Adds a consumer. Returns `false` if the name exists.
+    /// Adds a consumer. Returns `false` if the name is already taken.
     pub fn create_consumer(&mut self, name: &[u8], now_ms: i64) -> bool {
         if self.id_of(name).is_some() {
             return false;
@@ -147,7 +148,7 @@ impl Group {
         self.names.insert(name, id as ConsumerId)
     }
 
-    /// Records an attempt to read or claim. Creates the consumer if necessary, and returns whether it did.
+    /// Records an attempt to read or claim, creating the consumer if necessary. Returns `true` if the consumer is new.
     pub fn touch_consumer(&mut self, name: &[u8], now_ms: i64) -> bool {
         let is_new = self.create_consumer(name, now_ms);
         if let Some(consumer) = self.id_of(name).and_then(|id| self.by_id_mut(id)) {
@@ -160,7 +161,7 @@ impl Group {
         self.names.get(name).copied()
     }
 
-    /// Removes a consumer and its pending entries. Returns the number of these entries.
+    /// Removes a consumer and its pending entries. Returns how many pending entries it had.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let id = self.names.remove(name)?;
         let consumer = self.consumers[id as usize].take()?;
@@ -180,7 +181,7 @@ impl Group {
         self.pending.len()
     }
 
-    /// Returns the first and the last pending entry.
+    /// Returns the lowest and highest pending IDs.
     pub fn pending_edges(&self) -> Option<(StreamId, StreamId)> {
         self.pending.first_key().zip(self.pending.last_key())
     }
@@ -189,12 +190,12 @@ impl Group {
         self.pending.get(id)
     }
 
-    /// Returns the name of the consumer to which a pending entry belongs; empty if it is released.
+    /// Returns the name of the consumer that owns a pending entry, or an empty name if the entry has been released.
     pub fn owner(&self, pending: &PendingEntry) -> &[u8] {
         self.by_id(pending.owner).map_or(&[], Consumer::name)
     }
 
-    /// Returns the pending entries in a range, in order. The range can be empty.
+    /// Returns the pending entries within `ids`, in order. An empty or inverted range yields nothing.
     pub fn pending_in(
         &self,
         ids: RangeInclusive<StreamId>,
@@ -223,8 +224,7 @@ impl Group {
         true
     }
 
-    /// Assigns an entry to a consumer, even if it belongs to another one, with the given delivery time and
-    /// count.
+    /// Makes an entry pending for `owner` with the given delivery time and count, taking it from any previous owner.
     pub(super) fn assign(
         &mut self,
         id: StreamId,
@@ -275,7 +275,7 @@ impl Group {
         ids.filter_map(|id| Some((id, self.pending.get(id)?)))
     }
 
-    /// Returns the queue of all pending entries, and builds it if necessary.
+    /// Returns the queue that orders all pending entries for XREADGROUP CLAIM, building it on first use.
     pub(super) fn queue(&mut self) -> &mut ClaimQueue {
         let queue = self.queue.get_or_insert_default();
         queue.add_owned(&self.pending);
@@ -310,11 +310,11 @@ impl Group {
 
 // ---- Loading ---------------------------------------------------------------------------------------------
 
-/// Creates a group from an RDB file, which contains first all pending entries, and then the consumers with
-/// their entries, and then the released entries.
+/// Builds a group from an RDB file. The file lists all pending entries, then the consumers with the entries they own,
+/// and finally the released entries.
 pub struct GroupLoader {
     group: Group,
-    /// The pending entries without a consumer so far, with the time and number of deliveries.
+    /// The delivery time and delivery count of each pending entry that has not been assigned or released yet.
     unowned: BTreeMap<StreamId, (i64, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! The IDs of entries: a time in milliseconds and a sequence number.
+//! Stream entry IDs: a timestamp in milliseconds and a sequence number.
 
 use crate::types::number::parse_i64;
 use std::fmt;
@@ -15,7 +15,7 @@ pub struct StreamId {
 impl StreamId {
     pub const MIN: StreamId = StreamId { ms: 0, seq: 0 };
     pub const MAX: StreamId = StreamId { ms: u64::MAX, seq: u64::MAX };
-    /// The maximum length of the text: two numbers of 20 digits.
+    /// The maximum length of a formatted ID: two 20-digit numbers and a dash.
     pub const TEXT_LEN: usize = 41;
 
     pub const fn new(ms: u64, seq: u64) -> Self {
@@ -38,7 +38,7 @@ impl StreamId {
         }
     }
 
-    /// Returns the key of a node in RDB files: both parts in big-endian order.
+    /// Encodes the ID as two big-endian integers, the format of stream node keys in RDB files.
     pub fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.ms) << 64 | u128::from(self.seq)).to_be_bytes()
     }
@@ -48,7 +48,7 @@ impl StreamId {
         StreamId { ms: (value >> 64) as u64, seq: value as u64 }
     }
 
-    /// Returns the text, like [`Display`](fmt::Display), but faster.
+    /// Formats the ID into `buffer`. A faster equivalent of [`Display`](fmt::Display).
     pub fn text(self, buffer: &mut [u8; Self::TEXT_LEN]) -> &[u8] {
         let (mut ms, mut seq) = (itoa::Buffer::new(), itoa::Buffer::new());
         let (ms, seq) = (ms.format(self.ms).as_bytes(), seq.format(self.seq).as_bytes());
@@ -81,7 +81,7 @@ impl StreamId {
         }
     }
 
-    /// Parses the start of a range. `(` before an ID excludes it.
+    /// Parses the start of a range. A `(` prefix makes the bound exclusive.
     pub fn parse_start(text: &[u8]) -> Result<Self, IdError> {
         match text {
             [b'(', _, ..] => {
@@ -92,7 +92,7 @@ impl StreamId {
         }
     }
 
-    /// Parses the end of a range. `(` before an ID excludes it.
+    /// Parses the end of a range. A `(` prefix makes the bound exclusive.
     pub fn parse_end(text: &[u8]) -> Result<Self, IdError> {
         match text {
             [b'(', _, ..] => {
@@ -135,7 +135,7 @@ impl std::error::Error for IdError {}
 /// The ID argument of XADD.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NewId {
-    /// `*`: the current time, or the ID after the last one.
+    /// `*`: the current time, or the successor of the stream's last ID if the clock has not moved past that ID.
     Auto,
     /// `ms-*`: the given time, with the next free sequence number.
     AutoSeq(u64),
@@ -159,7 +159,7 @@ fn c_string(text: &[u8]) -> &[u8] {
     text.split(|&byte| byte == 0).next().unwrap_or_default()
 }
 
-/// Splits a text at the first `-`.
+/// Splits an ID at the first `-`. Returns `None` if the input is too long.
 fn split(text: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
     if text.len() > MAX_TEXT_LEN {
         return None;

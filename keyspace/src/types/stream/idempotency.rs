@@ -51,15 +51,16 @@ pub struct Message<'a> {
 pub struct Idempotency {
     limits: IdmpLimits,
     counters: IdmpCounters,
-    /// A clone of the stream shares the producers until they change. Each has at least one record.
+    /// The producers by name, shared copy-on-write with clones of the stream. Every producer has at least one record.
     producers: BTreeMap<Arc<[u8]>, Arc<Producer>>,
     /// A min-heap with one entry per producer, keyed by the time of its oldest record or an earlier time, such as
     /// [`JUST_LOADED`].
     by_age: BinaryHeap<Reverse<(u64, Arc<[u8]>)>>,
     records: usize,
-    /// The total length of the names of producers and of the idempotent IDs.
+    /// The total length of all producer names and idempotent IDs.
     text_bytes: usize,
-    /// False while this only holds the limits inherited from the configuration when the stream was created.
+    /// Whether IDMP or XCFGSET has been used on the stream. Until then, this struct only holds the limits that were
+    /// configured when the stream was created.
     pub(super) is_used: bool,
 }
 
@@ -71,7 +72,7 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Returns the idempotent IDs with their entries, the oldest first.
+    /// Returns each idempotent ID with its stream entry ID, oldest first.
     pub fn records(&self) -> impl ExactSizeIterator<Item = (&[u8], StreamId)> {
         self.order.iter().map(|(name, _)| (&name[..], self.entries[name]))
     }
@@ -105,7 +106,7 @@ impl Idempotency {
         self.limits
     }
 
-    /// Sets the limits. If they are different, forgets all records and returns true.
+    /// Sets the limits, and returns whether they changed. A change discards all records.
     pub fn set_limits(&mut self, limits: IdmpLimits) -> bool {
         let is_change = limits != self.limits;
         if is_change {
@@ -152,7 +153,8 @@ impl Idempotency {
         self.insert(message, entry, entry.ms, JUST_LOADED);
     }
 
-    /// `producer_ms` is the time for `by_age`, if the producer is new.
+    /// Stores a record whose age is measured from `since_ms`. A new producer is added to `by_age` with the time
+    /// `producer_ms`.
     fn insert(&mut self, message: Message<'_>, entry: StreamId, since_ms: u64, producer_ms: u64) {
         let producer = Arc::make_mut(match self.producers.get_mut(message.producer) {
             Some(producer) => producer,
@@ -185,7 +187,8 @@ impl Idempotency {
         (now_ms.max(0) as u64 + 1).saturating_sub(self.limits.duration_seconds * 1000)
     }
 
-    /// Removes expired records, and producers without records. Stops after about `effort` of them.
+    /// Removes expired records, and any producers left empty. Stops after processing about `effort` records and
+    /// producers.
     pub fn expire(&mut self, now_ms: i64, mut effort: usize) {
         let kept_from_ms = self.kept_from_ms(now_ms);
         while effort > 0
@@ -216,7 +219,7 @@ impl Idempotency {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        // Tables and queues are about two thirds full. Each text has a reference count.
+        // The estimate assumes that maps and queues are two-thirds full, and adds a reference count for each string.
         const TEXT: usize = size_of::<Arc<[u8]>>();
         const RECORD: usize =
             (2 * TEXT + size_of::<StreamId>() + size_of::<u64>()) * 3 / 2 + size_of::<usize>();
@@ -225,8 +228,8 @@ impl Idempotency {
     }
 }
 
-/// Returns the idempotent ID that IDMPAUTO gives a message, which does not depend on the order of its fields. It is the
-/// same as in Redis, so a message is recognized after a failover between the two.
+/// Computes a message's idempotent ID for IDMPAUTO. The ID does not depend on field order. It matches the ID that Redis
+/// computes, so duplicates are still detected after a failover between Redis and Balas.
 pub fn content_id(fields: &[(&[u8], &[u8])]) -> [u8; 16] {
     let (mut sums, mut xors) = ([0u64; 2], [0u64; 2]);
     let mut text = Vec::with_capacity(256);

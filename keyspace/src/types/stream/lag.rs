@@ -1,11 +1,11 @@
 //! How far a consumer group has read: `entries-read` and `lag` of XINFO GROUPS.
 //!
-//! The *position* of an ID is the number of entries that were ever added, less those after the ID that still
-//! exist. A group stores the position of its last delivered ID, so that its lag is known without counting.
-//! Removing an entry after that ID makes the stored position wrong, and it is not used then.
+//! The *position* of an ID is the number of entries ever added, minus the number of live entries after that ID. A group
+//! stores the position of its last delivered ID, so that its lag can be computed without counting entries. If a later
+//! entry is removed, the stored position becomes stale and is ignored.
 //!
-//! **Invariant:** the lag is the number of entries that the group can still read, or unknown. Only ENTRIESREAD
-//! with a wrong number can break this, until the group has read the last entry.
+//! **Invariant:** the lag is either unknown or equal to the number of entries that the group can still read. The one
+//! exception is a wrong ENTRIESREAD argument, which skews the lag until the group has read the last entry.
 
 use super::{Group, Inner, StreamId, StreamMetadata, StreamValue, forward};
 
@@ -24,8 +24,8 @@ impl StreamValue {
         Some(marks.added() - group.position(marks)?)
     }
 
-    /// Sets the last delivered ID of a group to a later one, for LASTID of XCLAIM. Returns `false` if it is not
-    /// later, or if the group does not exist.
+    /// Advances a group's last delivered ID to `id`, for XCLAIM LASTID. Returns `false` if the group does not exist or
+    /// has already reached `id`.
     ///
     /// If `id` is the next entry's ID, the entry counts as read, because Redis 7.2 replicates a read only as this
     /// LASTID update.

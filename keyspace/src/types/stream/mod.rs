@@ -5,7 +5,7 @@
 //! reading and claiming, [`lag`] for group lag, [`references`] for group-aware deletion, and [`idempotency`] for
 //! deduplicating messages.
 //!
-//! A stream without entries is not removed.
+//! Unlike other collections, a stream keeps its key when it becomes empty.
 
 mod group;
 mod id;
@@ -41,7 +41,7 @@ use triomphe::Arc;
 const MAX_ENTRY_BYTES: usize = 1 << 30;
 /// Counters saturate at this value, because they are sent to replicas and the AOF as signed arguments.
 const MAX_COUNT: u64 = i64::MAX as u64;
-/// The maximum memory that is allocated for a node in advance.
+/// The maximum number of bytes preallocated for a new node.
 const MAX_RESERVED_BYTES: usize = 4096;
 
 #[derive(Clone, Default, Debug)]
@@ -52,13 +52,13 @@ pub struct StreamValue {
 
 #[derive(Clone, Default, Debug)]
 struct Inner {
-    /// A clone of the stream shares the nodes until they change.
+    /// The nodes that hold the entries, shared copy-on-write with clones of the stream.
     nodes: Nodes,
-    /// The number of nodes that the radix tree of Redis would have.
+    /// The number of nodes that Redis' radix tree would have for this stream. Reported by XINFO STREAM.
     radix_nodes: u64,
     groups: NameMap<Box<Group>>,
     marks: StreamMetadata,
-    /// `None` means default limits and no records.
+    /// The deduplication state for XADD IDMP. `None` means default limits and no records.
     idempotency: Option<Box<Idempotency>>,
 }
 
@@ -128,7 +128,7 @@ impl Trim {
         Trim { to, approximate: false, limit: 0 }
     }
 
-    /// Creates an approximate trim. As in Redis, the default limit is the size of a hundred nodes.
+    /// Creates an approximate trim. As in Redis, `limit` defaults to the number of entries in 100 full nodes.
     pub fn approximate(to: TrimTo, limit: Option<u64>, limits: &Limits) -> Self {
         let hundred_nodes = (limits.stream_node_max_entries as u64).saturating_mul(100);
         let default = if hundred_nodes == 0 { 10_000 } else { hundred_nodes.min(1_000_000) };
@@ -235,7 +235,7 @@ impl ValueType for StreamValue {
         1 + self.inner.nodes.len() + pending.sum::<usize>() + records
     }
 
-    /// IDMP records are not moved, because they are short-lived.
+    /// Defragments the nodes and consumer groups. Skips IDMP records, because they are short-lived.
     fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         let Inner { nodes, groups, .. } = defragmenter.boxed(&mut self.inner);
         defragmenter.once(|defragmenter| nodes.defragment(defragmenter));
@@ -247,7 +247,8 @@ impl ValueType for StreamValue {
             rest.next().map(|(id, _)| u128::from(id.ms) << 64 | u128::from(id.seq))
         });
         defragmenter.once(|defragmenter| groups.defragment(defragmenter));
-        // The position packs a group number, the number of one of that group's trees, and a rank in that tree.
+        // The resume position `at` packs a group index, the index of one of that group's trees, and a rank in that
+        // tree.
         defragmenter.part(|defragmenter, at| {
             let (number, position) = ((at >> 96) as usize, ((at >> 64) as u32 as usize, at as u64 as usize));
             defragmenter.spend(number / 16);
@@ -264,7 +265,7 @@ impl ValueType for StreamValue {
 // ---- Entries ---------------------------------------------------------------------------------------------
 
 impl StreamValue {
-    /// Returns the ID for an entry that is added now.
+    /// Resolves XADD's ID argument to the ID that an entry appended at `now_ms` would get.
     pub fn resolve(&self, id: NewId, now_ms: u64) -> Result<StreamId, AppendError> {
         let last = self.inner.marks.last_id;
         if id == NewId::Exact(StreamId::MIN) {
@@ -302,7 +303,7 @@ impl StreamValue {
                 Arc::make_mut(node).append(master, id, fields);
             }
             full => {
-                // The new node will probably be as large as the last one.
+                // Preallocate the size of the previous node: the new node will probably grow just as large.
                 let mut capacity_bytes = 0;
                 if let Some((_, full)) = full {
                     // Do not copy a node that is shared with a snapshot just to shrink it.
@@ -354,8 +355,8 @@ impl StreamValue {
         self.inner.marks.first_id = self.first_entry().map_or(StreamId::MIN, |entry| entry.id);
     }
 
-    /// Removes entries from the beginning, and returns how many. If a node cannot be removed as a whole, its
-    /// entries are marked as deleted, unless the trim is approximate.
+    /// Removes the oldest entries, and returns how many. An approximate trim removes only whole nodes. An exact trim
+    /// also marks the excess entries in the first remaining node as deleted.
     pub fn trim(&mut self, trim: &Trim) -> u64 {
         let mut removed = 0;
         while let Some((&master, node)) = self.inner.nodes.first() {
@@ -475,8 +476,8 @@ impl StreamValue {
         self.range_back(StreamId::MIN, StreamId::MAX).next()
     }
 
-    /// Returns the ID of the first entry, even if it is deleted. An approximate MINID trim is replicated with
-    /// it. Returns the highest ID if there is no entry.
+    /// Returns the ID of the first entry, even if that entry is marked as deleted, or `StreamId::MAX` if there is none.
+    /// This ID is the threshold sent to replicas after an approximate MINID trim.
     pub fn first_id_with_deleted(&self) -> StreamId {
         let first = self.inner.nodes.first();
         let first = first.and_then(|(&master, node)| node.entries(master).next());
@@ -603,12 +604,12 @@ impl StreamValue {
         self.inner.groups.get_mut(name).map(Box::as_mut)
     }
 
-    /// Adds a group. Returns `false` if the name exists.
+    /// Adds a group. Returns `false` if the name is already taken.
     pub fn create_group(&mut self, name: &[u8], last_id: StreamId, entries_read: Option<i64>) -> bool {
         self.insert_group(name, Group::new(last_id, entries_read))
     }
 
-    /// Adds a loaded group. Returns `false` if the name exists.
+    /// Adds a loaded group. Returns `false` if the name is already taken.
     pub fn insert_group(&mut self, name: &[u8], group: Group) -> bool {
         self.inner.groups.insert(name, Box::new(group))
     }
@@ -634,7 +635,7 @@ impl StreamValue {
         self.inner.idempotency.as_ref().map_or(IdmpLimits::DEFAULT, |idempotency| idempotency.limits())
     }
 
-    /// Returns `None` if neither IDMP nor XCFGSET was used.
+    /// Returns the deduplication state, or `None` if neither IDMP nor XCFGSET has been used on this stream.
     pub fn idempotency(&self) -> Option<&Idempotency> {
         self.inner.idempotency.as_deref().filter(|idempotency| idempotency.is_used)
     }
@@ -647,8 +648,8 @@ impl StreamValue {
         idempotency
     }
 
-    /// Returns whether the stream is *extended*: it has IDMP state or released entries, which Redis 7 and Valkey do not
-    /// support.
+    /// Returns whether the stream is *extended*: it has IDMP state or entries released by XNACK. Redis 7 and Valkey
+    /// support neither.
     pub fn is_extended(&self) -> bool {
         self.idempotency().is_some() || self.inner.groups.values().any(|group| group.released_len() > 0)
     }
@@ -661,13 +662,13 @@ impl StreamValue {
         self.inner.nodes.len()
     }
 
-    /// Returns the number of nodes that the radix tree of Redis would have, for XINFO STREAM.
+    /// Returns the number of nodes that Redis' radix tree would have, for XINFO STREAM.
     pub fn radix_node_count(&self) -> u64 {
         self.inner.radix_nodes.max(1)
     }
 
-    /// Returns the nodes in the order and format of RDB files. Leaves out a node in which XDEL and XTRIM have deleted
-    /// all entries, because Redis 8 refuses a stream that has one.
+    /// Returns the nodes in ID order, encoded for an RDB file. Skips nodes whose entries are all marked as deleted,
+    /// because Redis 8 refuses to load them.
     pub fn nodes(&self) -> impl Iterator<Item = (StreamId, Listpack)> {
         self.inner
             .nodes
@@ -689,8 +690,7 @@ impl StreamValue {
     /// Creates a stream from untrusted nodes. `marks` is `None` for the oldest format (RDB type 15), which
     /// contains only the last ID. The length is computed from the nodes.
     ///
-    /// The number of entries in each node must be right, and all IDs must be in order and not exceed the last
-    /// ID.
+    /// Fails if a node's entry count is wrong, or if an ID is out of order or greater than `last_id`.
     pub fn from_nodes(
         nodes: impl IntoIterator<Item = (StreamId, Node)>,
         last_id: StreamId,

@@ -1,5 +1,5 @@
-//! A sorted map keyed by group or consumer name. Small maps use a `Vec`, because a `BTreeMap` node always has room for
-//! eleven items.
+//! A sorted map keyed by group or consumer name. Small maps use a `Vec` to save memory, because a `BTreeMap` allocates
+//! room for at least eleven items.
 
 use crate::defragmenter::{Defragmenter, is_name_sparse};
 use NameMap::{Few, Many};
@@ -49,7 +49,7 @@ impl<V> NameMap<V> {
         }
     }
 
-    /// Returns `false`, and changes nothing, if the name exists.
+    /// Inserts a value. Returns `false`, and changes nothing, if the name is already taken.
     pub(super) fn insert(&mut self, name: &[u8], value: V) -> bool {
         match self {
             Few(few) => {

@@ -9,9 +9,10 @@
 //! IDs are stored as deltas from the node's master ID, the ID of the first entry ever added to it. An
 //! entry with the same fields as the master entry contains only its values. The numbers are [`varint`]s.
 //!
-//! In RDB files, a node is a listpack in which each of these parts is an element. It begins with the numbers of live and
-//! deleted entries. The master entry ends with 0, and each other entry with its number of elements. Clients can see where
-//! nodes end (XINFO, XTRIM with `~`), so the size of this listpack decides when a node is full.
+//! In RDB files, a node is a listpack with one element for each part shown above. The listpack begins with the counts
+//! of live and deleted entries. The master entry ends with 0, and every other entry ends with its element count. Node
+//! boundaries are visible to clients (XINFO, XTRIM with `~`), so to match Redis, the size limit applies to this
+//! listpack rather than to the in-memory form.
 
 use super::StreamId;
 use crate::defragmenter::Defragmenter;
@@ -38,9 +39,9 @@ pub struct Node {
 pub struct Entry<'a> {
     pub id: StreamId,
     flags: u8,
-    /// The master entry.
+    /// The node's encoded master entry, which holds the shared field names.
     master: &'a [u8],
-    /// The part after the ID.
+    /// The encoded fields and values that follow the ID.
     rest: &'a [u8],
 }
 
@@ -94,7 +95,7 @@ fn elements(mut bytes: &[u8]) -> impl Iterator<Item = Element<'_>> {
     std::iter::from_fn(move || take_element(&mut bytes))
 }
 
-/// Moves the sign of a difference to the lowest bit, so that a small negative one is a short varint.
+/// Zigzag-encodes a delta: moves the sign to the lowest bit, so that small negative values make short varints.
 fn zigzag(difference: i64) -> u64 {
     (difference << 1 ^ difference >> 63) as u64
 }
@@ -168,7 +169,7 @@ struct EntryWriter<'a> {
     /// Long strings, with their insertion offsets in `bytes`. They are kept aside to be copied only once, directly into
     /// the node.
     long: Vec<(usize, &'a [u8])>,
-    /// The number of elements that the entry has in a listpack, and their size.
+    /// The number of listpack elements that the entry would take. `listpack_bytes` is their total size.
     elements: usize,
     listpack_bytes: usize,
 }
@@ -210,7 +211,8 @@ impl<'a> EntryWriter<'a> {
         self.listpack_bytes += listpack::element_len(element);
     }
 
-    /// Moves the entry to the end of a node. In a listpack, the entry ends with `final_count`.
+    /// Appends the entry to `node` and resets the writer. `final_count` is the integer that would end the entry in a
+    /// listpack; it is needed only to track the listpack's size.
     fn finish(&mut self, node: &mut Node, final_count: usize) {
         let long_bytes: usize = self.long.iter().map(|(_, text)| text.len()).sum();
         let (mut out, mut copied) = (node.chunk.push_string(self.bytes.len() + long_bytes), 0);
@@ -247,7 +249,7 @@ impl Node {
         }
     }
 
-    /// Whether an entry of `bytes` bytes does not fit into this node.
+    /// Whether the node is too full to accept an entry of `bytes` bytes.
     pub fn is_full_for(&self, bytes: usize, limits: &Limits) -> bool {
         let max_bytes = match limits.stream_node_max_bytes {
             0 => MAX_NODE_BYTES,
@@ -301,8 +303,8 @@ impl Node {
         }
     }
 
-    /// Marks entries from the beginning as deleted, as long as `goes` returns true, and returns how many.
-    /// `goes` is also called for deleted entries.
+    /// Marks leading entries as deleted while the predicate `goes` returns true, and returns how many were newly
+    /// marked. The predicate also sees entries that are already deleted.
     pub fn delete_front(&mut self, master: StreamId, goes: impl FnMut(&Entry<'_>) -> bool) -> u64 {
         let (mut pos, mut deleted) = (self.chunk.start(), 0);
         for _ in 0..self.entries(master).take_while(goes).count() {
@@ -324,7 +326,7 @@ impl Node {
         true
     }
 
-    /// Frees unused memory when the node is full.
+    /// Frees spare capacity. Called once the node is not expected to grow.
     pub fn shrink_to_fit(&mut self) {
         self.chunk.shrink_to_fit();
     }
@@ -337,7 +339,8 @@ impl Node {
         self.listpack_bytes + int_entry_len(self.live.into()) + int_entry_len(self.deleted.into())
     }
 
-    /// Also checks deleted entries, because they are saved too.
+    /// Whether the node's listpack has an ambiguous element (see `listpack::is_ambiguous`). Deleted entries count,
+    /// because they are saved too.
     pub(super) fn has_ambiguous_element(&self) -> bool {
         self.listpack_len() > listpack::AMBIGUOUS_LEN_MIN && self.to_listpack().has_ambiguous_element()
     }
@@ -373,7 +376,8 @@ impl Node {
     }
 
     fn from_listpack(pack: &Listpack) -> Option<Node> {
-        // With damaged IDs, a node can be 1.5 times as large as its listpack, and a chunk has at most 4 GB.
+        // Reject listpacks that could overflow a chunk's 4 GB limit: corrupt IDs can make a node 1.5 times as large as
+        // its listpack.
         if pack.byte_len() > 2 * MAX_NODE_BYTES {
             return None;
         }
@@ -407,7 +411,7 @@ impl Node {
     }
 }
 
-/// Returns the next element, which must be stored as an integer.
+/// Returns the next element, or `None` if it is missing or not integer-encoded.
 #[inline(always)]
 fn integer(iter: &mut listpack::Iter<'_>) -> Option<i64> {
     match iter.next()? {
@@ -420,7 +424,7 @@ fn unsigned(iter: &mut listpack::Iter<'_>) -> Option<u32> {
     u32::try_from(integer(iter)?).ok()
 }
 
-/// Copies `count` elements, which must exist.
+/// Copies `count` elements to `entry`. Returns `None` if the listpack ends early.
 fn copy<'a>(iter: &mut listpack::Iter<'a>, count: usize, entry: &mut EntryWriter<'a>) -> Option<()> {
     for _ in 0..count {
         entry.element(iter.next()?);

@@ -1,5 +1,5 @@
-//! A stream's nodes, indexed by master ID. The last node is stored outside the `BTreeMap`, so that the many single-node
-//! streams do not allocate a tree node with room for eleven.
+//! A stream's nodes, indexed by master ID (the first ID added to each node). The last node is stored outside the
+//! `BTreeMap`, so the common single-node stream avoids the map's minimum allocation of eleven items.
 
 use super::{Node, StreamId};
 use crate::defragmenter::Defragmenter;

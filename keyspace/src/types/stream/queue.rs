@@ -1,8 +1,8 @@
-//! The pending entries of a group in the order in which XREADGROUP CLAIM takes them: first those that XNACK has
-//! released, then the others by the time of their delivery.
+//! Orders a consumer group's pending entries for XREADGROUP CLAIM: entries released by XNACK come first, followed by
+//! entries that consumers own, oldest delivery first.
 //!
-//! A group builds its queue at the first XNACK or CLAIM, so other groups do not pay for it. Until the first CLAIM, the
-//! queue has only the released entries.
+//! The queue is built on a group's first XNACK or CLAIM, so groups that use neither pay nothing. Until the first CLAIM,
+//! the queue holds only released entries.
 
 use super::{PendingEntry, StreamId};
 use crate::types::ordered::OrderedMap;
@@ -47,7 +47,8 @@ impl ClaimQueue {
         }
     }
 
-    /// Stores an entry in `all` and in the queue, behind all others with the same delivery time. Returns what it replaces.
+    /// Stores an entry in the group's pending list `all`, and queues it behind entries with the same delivery time.
+    /// Returns the entry's previous state, if any.
     #[inline(never)]
     pub(super) fn set(
         &mut self,
@@ -85,7 +86,7 @@ impl ClaimQueue {
         }
     }
 
-    /// Returns the entries of both sets, in order.
+    /// Returns the entries of `waiting` and `deleted`, merged in queue order.
     fn all(&self) -> impl Iterator<Item = QueueKey> {
         let mut waiting = self.waiting().peekable();
         let mut deleted = self.deleted.iter().map(|(place, ())| place).peekable();
@@ -110,7 +111,7 @@ impl ClaimQueue {
         self.waiting.iter().map(|(place, ())| place)
     }
 
-    /// Records that the stream does not contain an entry any more.
+    /// Records that an entry has been deleted from the stream, so that CLAIM skips it.
     pub(super) fn set_aside(&mut self, place: QueueKey) {
         self.waiting.remove(place);
         self.deleted.insert(place, ());
@@ -133,7 +134,7 @@ impl ClaimQueue {
         self.waiting.unshared_bytes() + self.deleted.unshared_bytes()
     }
 
-    /// Returns the two sets, for defragmentation.
+    /// Returns `waiting` and `deleted`, for defragmentation.
     pub(super) fn sets_mut(&mut self) -> [&mut OrderedMap<QueueKey>; 2] {
         [&mut self.waiting, &mut self.deleted]
     }

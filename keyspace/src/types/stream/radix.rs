@@ -1,8 +1,8 @@
-//! The size of the radix tree in which Redis stores the nodes of a stream, for XINFO STREAM.
+//! Computes how many radix tree nodes Redis would need to index a stream, for XINFO STREAM.
 //!
-//! The tree has one node for each run of bytes that several keys share, one for each branch, and one for the
-//! end of each key. To count them for each XINFO would take a long time for large streams, so the number is
-//! updated whenever a key is added or removed.
+//! The tree has one node for each run of bytes that several keys share, one for each branch, and one for the end of
+//! each key. Counting them on every XINFO would be slow for large streams, so the count is updated whenever a key is
+//! added or removed.
 
 use super::{Nodes, StreamId};
 
@@ -18,7 +18,7 @@ pub(super) fn nodes_for(others: &Nodes, id: StreamId) -> u64 {
     let Some(shared) = before(id).max(after(id)) else { return 2 };
     let end_of_key = 1 + u64::from(shared + 1 < KEY_BYTES);
 
-    // The other keys with the same first bytes.
+    // Find the keys whose first `shared` bytes match those of `id`.
     let (key, rest) = (to_integer(id), u128::MAX >> (8 * shared));
     let mut alike = others.range(to_id(key & !rest)..=to_id(key | rest)).map(|(&other, _)| other);
     let Some(first) = alike.next() else { return end_of_key };
@@ -40,7 +40,7 @@ fn to_id(key: u128) -> StreamId {
     StreamId::from_bytes(key.to_be_bytes())
 }
 
-/// Returns how many bytes the keys have in common before the first difference.
+/// Returns the length in bytes of the keys' common prefix.
 fn shared_bytes(a: StreamId, b: StreamId) -> u32 {
     (to_integer(a) ^ to_integer(b)).leading_zeros() / 8
 }

@@ -11,11 +11,11 @@ const ATTEMPTS_PER_ENTRY: usize = 10;
 /// The options of XCLAIM.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct ClaimOptions {
-    /// Do not claim entries that were delivered more recently.
+    /// Claim only entries that have been idle for at least this long.
     pub min_idle_ms: i64,
     /// The new delivery time.
     pub delivery_time_ms: i64,
-    /// The new delivery count. By default, it is incremented.
+    /// The new delivery count. If `None`, the current count is incremented, unless `just_id` is set.
     pub delivery_count: Option<u64>,
     /// Also claim entries that are not pending.
     pub force: bool,
@@ -24,7 +24,7 @@ pub struct ClaimOptions {
 }
 
 impl ClaimOptions {
-    /// Whether an entry has been idle for long enough.
+    /// Whether an entry can be claimed: it has been idle for long enough, or XNACK has released it.
     fn takes(&self, pending: &PendingEntry, now_ms: i64) -> bool {
         let idle_ms = now_ms.saturating_sub(pending.delivery_time_ms);
         self.min_idle_ms <= 0 || idle_ms >= self.min_idle_ms || pending.is_released()
@@ -45,7 +45,7 @@ pub enum ClaimOutcome {
 /// A pending entry that was removed because the stream does not contain it any more.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeletedEntry {
-    /// `None` if the entry was released.
+    /// The name of the consumer that owned the entry, or `None` if XNACK had released it.
     pub owner: Option<Vec<u8>>,
     pub delivery_time_ms: i64,
     pub delivery_count: u64,
@@ -65,7 +65,7 @@ pub struct AutoClaimOptions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AutoClaimResult {
     pub entries: Vec<(StreamId, ClaimOutcome)>,
-    /// The start for the next call; 0-0 if all pending entries were checked.
+    /// The ID at which the next call should start; 0-0 if all pending entries were checked.
     pub next: StreamId,
 }
 
@@ -78,7 +78,7 @@ pub enum NackMode {
     Fail,
     /// FATAL: the count is set to the maximum.
     Fatal,
-    /// RETRYCOUNT.
+    /// RETRYCOUNT: the count is set to this value.
     Set(u64),
 }
 
@@ -110,7 +110,7 @@ impl StreamValue {
     /// delivered after `latest_ms`. Calls `visit` with each entry and its previous pending state, and stops if it
     /// returns false.
     ///
-    /// Returns their IDs; `None` if the group or consumer does not exist.
+    /// Returns the delivered IDs, or `None` if the group or consumer does not exist.
     pub fn deliver_idle(
         &mut self,
         (group, consumer): (&[u8], &[u8]),
@@ -149,10 +149,10 @@ impl StreamValue {
         Some(ids)
     }
 
-    /// Delivers new entries to a consumer, at most `count` (0 means all). If `ack` is `false` (NOACK), they
-    /// do not become pending. Calls `visit` for each entry, while it returns true.
+    /// Delivers up to `count` new entries to a consumer (0 means all). If `ack` is `false` (NOACK), they do not become
+    /// pending. Calls `visit` for each entry, and stops if it returns false.
     ///
-    /// Returns the group afterwards; `None` if the group or consumer does not exist.
+    /// Returns the updated group, or `None` if the group or consumer does not exist.
     pub fn deliver(
         &mut self,
         group: &[u8],
@@ -185,10 +185,11 @@ impl StreamValue {
         Some(group)
     }
 
-    /// Delivers the pending entries of a consumer again: those after `after`, at most `count` (0 means all).
-    /// Calls `visit` for each while it returns true, with `None` for entries that were deleted from the stream.
+    /// Redelivers up to `count` of a consumer's pending entries (0 means all) with IDs greater than `after`. Calls
+    /// `visit` for each entry, and stops if it returns false. An entry that was deleted from the stream is passed as
+    /// `None`.
     ///
-    /// Returns `None` if the group or consumer does not exist.
+    /// Returns the number of entries visited, or `None` if the group or consumer does not exist.
     pub fn deliver_again(
         &mut self,
         group: &[u8],

@@ -1,20 +1,20 @@
 //! Deletion and trimming that take consumer groups into account: the KEEPREF, DELREF and ACKED options.
 //!
-//! A group *refers* to an entry that is pending for it, or that it has not read yet.
+//! A group *refers* to an entry if the entry is in its pending list or has not been delivered to it yet.
 
 use super::{Group, StreamId, StreamValue, Trim, TrimTo};
 use std::ops::Bound;
 use triomphe::Arc;
 
-/// What happens to an entry that a group refers to.
+/// How deletion and trimming treat an entry that a group refers to.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub enum ReferencePolicy {
-    /// KEEPREF: it is deleted, and stays pending.
+    /// KEEPREF: delete the entry, but leave it in the pending lists.
     #[default]
     Keep,
-    /// DELREF: it is deleted, and is not pending any more.
+    /// DELREF: delete the entry and remove it from all pending lists.
     Delete,
-    /// ACKED: it is not deleted.
+    /// ACKED: keep the entry.
     Respect,
 }
 
@@ -44,8 +44,8 @@ impl Group {
 }
 
 impl StreamValue {
-    /// Returns whether any group refers to `id`. The search starts at the group `first`, so if groups acknowledge an
-    /// entry in name order, it ends almost immediately for all but the last.
+    /// Returns whether any group refers to `id`. The search starts at the group named `first` and wraps around. When
+    /// groups acknowledge an entry in name order, this finds a reference almost immediately for all but the last group.
     pub fn is_referred_to(&self, id: StreamId, first: &[u8]) -> bool {
         let groups = &self.inner.groups;
         let refer = |names| groups.values_in(names).any(|group| group.refers_to(id));
@@ -82,8 +82,9 @@ impl StreamValue {
         all
     }
 
-    /// Like [`StreamValue::trim`], with DELREF or ACKED. As in Redis, it removes single entries even if the trim is
-    /// approximate. DELREF leaves nothing pending in the trimmed range, not even entries that were deleted before.
+    /// Like [`StreamValue::trim`], with DELREF or ACKED. As in Redis, even an approximate trim removes individual
+    /// entries, not just whole nodes. DELREF clears the whole trimmed range from the pending lists, including entries
+    /// that were deleted earlier.
     pub fn trim_with(&mut self, trim: &Trim, references: ReferencePolicy) -> TrimResult {
         let respects = references == ReferencePolicy::Respect;
         let read_by_all = self.inner.groups.values().filter(|_| respects).map(|group| group.last_id).min();

@@ -14,7 +14,7 @@ use std::borrow::Cow;
 
 #[derive(Clone, Debug)]
 pub enum StringValue {
-    /// One block of memory.
+    /// A string in one contiguous buffer.
     Whole(Vec<u8>),
     /// A string that was modified while its old contents were shared.
     Patched(Box<PatchedString>),
@@ -86,14 +86,14 @@ impl ValueType for StringValue {
     }
 }
 
-/// Objects that are strings.
+/// String-specific methods.
 impl Object {
     #[inline]
     pub fn string(bytes: Vec<u8>) -> Object {
         Object::String(StringValue::Whole(bytes))
     }
 
-    /// Returns the bytes of a string if they are one block of memory, so that others can share them.
+    /// Returns the bytes if this is a contiguous, uncompressed string, which can be shared without copying.
     #[inline]
     pub fn as_contiguous(&self) -> Option<&[u8]> {
         match self {
@@ -110,9 +110,9 @@ impl Object {
     }
 }
 
-/// Returns a string of zeros that is likely to grow.
+/// Returns a string of `len` zero bytes, with spare capacity for growth.
 pub fn zeros(len: usize) -> Vec<u8> {
-    // A zeroed allocation can use fresh pages without writing to them.
+    // Allocate with `vec![0; n]`, so that the allocator can return fresh zero pages without writing to them.
     let mut string = vec![0; growing(len)];
     string.truncate(len);
     string

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use triomphe::Arc;
 
-/// Shorter strings are copied as a whole.
+/// The minimum length of a patched string. Shorter strings are copied in full instead.
 const MIN_BYTES: usize = 8 << 10;
 /// The block size, kept small because writes to a bitmap are scattered. With its reference count, a block takes 256
 /// bytes.
@@ -28,7 +28,7 @@ static ZEROS: [u8; BLOCK] = [0; BLOCK];
 /// blocks that are not in `changed` are all zeros.
 #[derive(Clone, Debug)]
 pub struct PatchedString {
-    /// A [`StringValue::Whole`].
+    /// The old string. Always a [`StringValue::Whole`].
     base: SharedObject,
     len: usize,
     /// The changed blocks, by block index.
@@ -42,7 +42,7 @@ impl PatchedString {
         matches!(object, Object::String(_)) && object.len() >= MIN_BYTES
     }
 
-    /// Replaces a long string that others refer to with a `PatchedString`. Does not change other objects.
+    /// Wraps `object` in a `PatchedString` if it is a long, contiguous string that is shared. Otherwise does nothing.
     #[inline]
     pub fn replace_shared(object: &mut SharedObject) {
         if !object.is_unique()
@@ -94,8 +94,8 @@ impl PatchedString {
         self.base.as_contiguous().expect("the base is a string")
     }
 
-    /// Returns the bytes in `range`, which must be within the string. Copies them only if they are in several
-    /// blocks and have changed.
+    /// Returns the bytes in `range`, which must be within the string. Copies them only if they are not contiguous in
+    /// memory.
     pub fn bytes(&self, range: Range<usize>) -> Cow<'_, [u8]> {
         let mut pieces = self.pieces(range.clone());
         let first = pieces.next().unwrap_or_default();
@@ -108,7 +108,7 @@ impl PatchedString {
         Cow::Owned(bytes)
     }
 
-    /// Like [`PatchedString::bytes`], in pieces that need no copy. None of them is empty.
+    /// Like [`PatchedString::bytes`], but yields a sequence of non-empty slices instead of copying.
     pub fn pieces(&self, mut range: Range<usize>) -> impl Iterator<Item = &[u8]> {
         let (base, mut changed) = (self.base_bytes(), self.changed.range(blocks_of(&range)).peekable());
         std::iter::from_fn(move || {
@@ -140,7 +140,8 @@ impl PatchedString {
         }
     }
 
-    /// Changes the bytes in `range`. If the string is shorter, it is first extended with zeros.
+    /// Calls `edit` to modify the bytes in `range`. If the range ends past the string, the string is first padded with
+    /// zeros.
     pub fn edit<R>(&mut self, range: Range<usize>, edit: impl FnOnce(&mut [u8]) -> R) -> R {
         let base_len = self.base_bytes().len();
         if range.end > self.len {
@@ -165,7 +166,7 @@ impl PatchedString {
         result
     }
 
-    /// Returns a changed block. Copies it first if necessary.
+    /// Returns a block for writing, copying it first if it is still in `base` or is shared with a clone.
     fn block_mut(&mut self, number: usize) -> &mut [u8] {
         if !self.changed.contains_key(&number) {
             let (old, mut copy) = (self.block(number), ZEROS);
@@ -200,7 +201,7 @@ fn blocks_of(range: &Range<usize>) -> Range<usize> {
     range.start / BLOCK..range.end.div_ceil(BLOCK)
 }
 
-/// Returns the part of a block that is in `range`.
+/// Returns the part of `range` that lies in block `number`, as offsets within that block.
 fn in_block(range: &Range<usize>, number: usize) -> Range<usize> {
     let start = number * BLOCK;
     range.start.max(start) - start..range.end.min(start + BLOCK) - start

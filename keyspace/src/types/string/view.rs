@@ -42,7 +42,7 @@ impl<'a> StringRef<'a> {
         self.len() == 0
     }
 
-    /// Returns the bytes if this needs no copy.
+    /// Returns the bytes if the string is contiguous and uncompressed.
     #[inline]
     pub fn as_plain(self) -> Option<&'a [u8]> {
         match self.0 {
@@ -51,7 +51,7 @@ impl<'a> StringRef<'a> {
         }
     }
 
-    /// Returns the string if it is in pieces, which can be read without a copy.
+    /// Returns the underlying `PatchedString`, if any, so that the caller can read it piece by piece without copying.
     #[inline]
     pub fn as_patched(self) -> Option<&'a PatchedString> {
         match self.0 {
@@ -65,7 +65,7 @@ impl<'a> StringRef<'a> {
         self.range(0..self.len())
     }
 
-    /// Requires: `range` is within the string.
+    /// Returns the bytes in `range`, which must be within the string.
     #[inline]
     pub fn range(self, range: Range<usize>) -> Cow<'a, [u8]> {
         match self.0 {

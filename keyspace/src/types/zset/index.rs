@@ -1,5 +1,5 @@
-//! The member index of a large sorted set: a hash table from a member's hash to the ID of the tree leaf that contains
-//! it. Members are not stored here.
+//! The member index of a large sorted set: a hash table that maps each member's hash to the ID of the tree leaf
+//! containing that member. The members themselves are stored only in the leaves.
 //!
 //! It uses linear hashing, like [`crate::table`]: it grows by one bucket at a time, so an insertion is never
 //! slow. If two members have the same hash, both entries are candidates, and their leaves must be searched.
@@ -18,13 +18,13 @@ use crate::types::segments::Segments;
 pub(super) type LeafId = u32;
 
 const BUCKET_CAPACITY: usize = 7;
-/// The mean number of entries per bucket above which one is split.
+/// A bucket is split when the mean number of entries per bucket would exceed this limit.
 const MAX_LOAD: usize = 5;
-/// The mean number of entries per bucket below which two are merged.
+/// Two buckets are merged when the mean number of entries per bucket falls below this limit.
 const MIN_LOAD: usize = 3;
 /// Number of buckets per segment, the unit of copy-on-write during a snapshot. A segment fills one page.
 const SEGMENT: usize = 64;
-/// The number of bits of a position in a scan.
+/// The width in bits of a scan position, which is a hash with its bits reversed.
 const POSITION_BITS: u32 = 32;
 
 #[repr(align(64))]
@@ -89,7 +89,8 @@ impl Bucket {
         }
     }
 
-    /// Removes the last entry, and the overflow bucket if it is empty then.
+    /// Removes the last entry of the chain. If that empties an overflow bucket, frees the bucket and increments
+    /// `freed`.
     fn pop(&mut self, freed: &mut usize) -> Option<u64> {
         if let Some(overflow) = &mut self.overflow {
             let popped = overflow.pop(freed);
@@ -136,7 +137,8 @@ impl MemberIndex {
         self.buckets.get_mut(index)
     }
 
-    /// Returns the bucket for a hash: its low bits, or one bit less if this bucket does not exist yet.
+    /// Returns the bucket index for a hash. The index is the hash's low bits, with one bit fewer if that bucket does
+    /// not exist yet.
     #[inline]
     fn index_of(&self, hash: u32) -> usize {
         bucket_of(hash as usize, self.bucket_count())
@@ -180,7 +182,7 @@ impl MemberIndex {
         let index = self.index_of(hash);
         let mut freed = 0;
         let bucket = self.bucket_mut(index);
-        // The last entry of the chain moves to its place.
+        // Overwrite the removed entry with the chain's last entry, so that no gap remains.
         if let Some(last) = bucket.pop(&mut freed)
             && last != entry(hash, leaf)
         {
@@ -213,7 +215,8 @@ impl MemberIndex {
         let first = self.bucket(self.index_of(cursor as u32));
         for (number, bucket) in first.chain().enumerate() {
             for (place, entry) in bucket.entries.iter().enumerate().take_while(|(_, entry)| **entry != 0) {
-                // Two members with the same hash in one leaf have equal entries, and are visited together.
+                // Skip duplicates: members of one leaf with the same hash have identical entries, and a single visit
+                // covers them all.
                 let is_repeated = bucket.entries[..place].contains(entry)
                     || first.chain().take(number).any(|earlier| earlier.entries.contains(entry));
                 if u64::from(hash_of(*entry).reverse_bits()) >= position && !is_repeated {
@@ -232,8 +235,8 @@ impl MemberIndex {
         }
     }
 
-    /// A bucket contains all hashes with certain low bits. With reversed bits, they are an interval, and the cursor is a
-    /// position in this order.
+    /// Returns the cursor of the next bucket in scan order. The hashes in a bucket share their low bits, so they form a
+    /// contiguous interval when bit-reversed. A scan visits these intervals in ascending order.
     #[inline]
     fn cursor_after(&self, cursor: u64) -> u64 {
         let width = 1u64 << (POSITION_BITS - depth_of(self.index_of(cursor as u32), self.bucket_count()));
@@ -259,7 +262,7 @@ impl MemberIndex {
         self.replace_all(&taken);
     }
 
-    /// Inserts the entries of a removed bucket again.
+    /// Reinserts the entries of a bucket that was taken out of the table.
     fn replace_all(&mut self, taken: &Bucket) {
         self.overflows -= taken.chain().count() - 1;
         taken.all().for_each(|entry| self.place(entry));

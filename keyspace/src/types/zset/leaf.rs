@@ -1,21 +1,22 @@
-//! The leaves of a large sorted set: up to 64 members in order, with a separate array for each property.
+//! The leaves of a large sorted set's tree. Each holds up to 64 members in sort order, laid out as a struct of arrays.
 
 use crate::defragmenter::Defragmenter;
 use crate::prefetch::{prefetch, prefetch_all};
 use crate::thin::ThinBytes;
 use crate::types::{allocated, counted, grow_for};
 
-/// A leaf with more members is split.
+/// A leaf is split when its member count exceeds this limit.
 pub(super) const MAX_MEMBERS: usize = 64;
-/// A leaf with more bytes in short members is split.
+/// A leaf is split when the total size of its short members exceeds this limit.
 pub(super) const MAX_BYTES: usize = 16 * 1024;
-/// Members longer than this are allocated separately, and shared between copies of the leaf.
+/// The maximum length of a *short* member, which is stored inline. *Long* members are allocated separately, and shared
+/// between copies of the leaf.
 const MAX_SHORT_BYTES: usize = 4096;
 /// Maximum number of long members per leaf, which keeps moving or freeing a leaf fast.
 const MAX_LONG: usize = 4;
 /// The number of members by which the arrays grow.
 const STEP: usize = 8;
-/// How much of `bytes` a lookup prefetches. With short members, this is all of it.
+/// The maximum number of member bytes that a lookup prefetches. This covers the whole leaf if its members are small.
 const PREFETCHED_BYTES: usize = 1024;
 
 /// ```text
@@ -30,7 +31,7 @@ pub(super) struct Leaf {
     hashes: Vec<u32>,
     ends: Vec<u32>,
     bytes: Vec<u8>,
-    /// The block of each long member, at the member's index. `None` if all members are short.
+    /// The separate allocation of each long member, at the member's index. `None` if all members are short.
     #[expect(clippy::box_collection, reason = "most leaves have no long member")]
     long: Option<Box<Vec<Option<ThinBytes>>>>,
 }
@@ -104,14 +105,14 @@ impl Leaf {
         self.len() > MAX_MEMBERS || self.bytes.len() > MAX_BYTES || self.long_members().count() > MAX_LONG
     }
 
-    /// Whether both leaves fit into one with space for further members.
+    /// Whether merging the two leaves would still leave room for more members.
     pub(super) fn may_merge_with(&self, other: &Leaf) -> bool {
         self.len() + other.len() <= MAX_MEMBERS * 3 / 4
             && self.bytes.len() + other.bytes.len() <= MAX_BYTES / 2
             && self.long_members().count() + other.long_members().count() <= MAX_LONG / 2
     }
 
-    /// Prefetches what [`Leaf::find`] reads first.
+    /// Prefetches the hashes, which [`Leaf::find`] reads first.
     #[inline]
     pub(super) fn prefetch(&self) {
         prefetch_all(&self.hashes);
@@ -126,10 +127,11 @@ impl Leaf {
         prefetch(self.bytes.as_ptr().wrapping_add(self.bytes.len() * index / self.hashes.len()));
     }
 
-    /// Returns the indices of the members with a hash.
+    /// Returns the indices of the members whose hash equals `hash`.
     #[inline]
     pub(super) fn with_hash(&self, hash: u32) -> impl Iterator<Item = usize> {
-        // This loop is branch-free so that it vectorizes. Almost always, exactly one hash matches.
+        // This loop is branch-free so that it vectorizes. Almost always, exactly one hash matches, in which case `sum`
+        // is its index.
         let (mut count, mut sum) = (0, 0);
         for (index, &held) in (0u32..).zip(&self.hashes) {
             count += u32::from(held == hash);
@@ -141,7 +143,7 @@ impl Leaf {
 
     /// Returns the index of a member.
     pub(super) fn find(&self, hash: u32, member: &[u8]) -> Option<usize> {
-        // A lookup reads all four arrays, so they are loaded in parallel.
+        // A lookup reads all four arrays, so prefetch them together to overlap the cache misses.
         self.prefetch();
         prefetch_all(&self.ends);
         prefetch_all(&self.bytes[..self.bytes.len().min(PREFETCHED_BYTES)]);
@@ -176,12 +178,12 @@ impl Leaf {
         self.bytes[start..start + member.len()].copy_from_slice(member);
     }
 
-    /// Changes the score of a member whose position stays the same.
+    /// Sets a member's score. Requires: the new score does not change the member's position.
     pub(super) fn set_score(&mut self, index: usize, score: f64) {
         self.scores[index] = score;
     }
 
-    /// Removes `count` members from `index` on.
+    /// Removes `count` members, starting at `index`.
     pub(super) fn remove(&mut self, index: usize, count: usize) {
         let (start, end) = (self.start(index), self.start(index + count));
         self.scores.drain(index..index + count);
@@ -198,7 +200,7 @@ impl Leaf {
         }
     }
 
-    /// Splits the leaf. `self` keeps the first `index` members, the others are returned.
+    /// Splits the leaf, keeping the first `index` members and returning the rest.
     pub(super) fn split_off(&mut self, index: usize) -> Leaf {
         let start = self.start(index);
         let mut tail = Leaf {

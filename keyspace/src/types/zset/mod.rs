@@ -5,9 +5,9 @@
 //! | `listpack` | member, score, member, score … in order | within the zset-max-listpack limits |
 //! | `skiplist` | a tree with counts, and an index of its members | otherwise |
 //!
-//! The tree reports `skiplist` for compatibility. Elements are sorted by score, then by their bytes. Ranges are
-//! converted to ranks by [`ZSetValue::ranks_by_score`] and [`ZSetValue::ranks_by_lex`]. Ranks can be counted,
-//! iterated in both directions, or removed.
+//! OBJECT ENCODING reports the tree as `skiplist`, for compatibility. Elements are sorted by score, then by member.
+//! Range commands first convert their bounds to ranks with [`ZSetValue::ranks_by_score`] or
+//! [`ZSetValue::ranks_by_lex`], then count, iterate over or remove the elements at those ranks.
 
 mod index;
 mod leaf;
@@ -42,7 +42,8 @@ enum Repr {
     Tree(Box<Tree>),
 }
 
-/// The encoding, for the RDB format. The elements of a tree are returned by [`ZSetValue::iter`].
+/// A view of a sorted set's encoded data, for writing RDB files. For `Tree`, use [`ZSetValue::iter`] to read the
+/// elements.
 pub enum ZSetEncoding<'a> {
     Listpack(&'a Listpack),
     Tree,
@@ -51,7 +52,7 @@ pub enum ZSetEncoding<'a> {
 /// A member and its score.
 pub type ScoredMember<'a> = (Element<'a>, f64);
 
-/// The conditions of ZADD.
+/// ZADD's options.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct AddOptions {
     /// Only add new members.
@@ -73,11 +74,11 @@ pub enum AddOutcome {
     Updated(f64),
     /// The member had this score already.
     Unchanged(f64),
-    /// An option has prevented the change.
+    /// NX, XX, GT or LT prevented the change.
     Skipped,
 }
 
-/// The error if a score or a sum is NaN.
+/// The error returned when a score, or the result of incrementing a score, is NaN.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NotANumber;
 
@@ -104,7 +105,8 @@ impl ZSetValue {
         Self::default()
     }
 
-    /// Creates an empty set for `len` members with at most `longest_bytes` bytes (0 if unknown).
+    /// Creates an empty sorted set with an encoding suitable for `len` members of up to `longest_bytes` bytes each (0
+    /// if unknown).
     pub fn with_hints(len: usize, longest_bytes: usize, limits: &Limits) -> Self {
         let mut zset = ZSetValue::new();
         if len > limits.zset_max_listpack_entries || longest_bytes > limits.zset_max_listpack_value_bytes {
@@ -218,7 +220,7 @@ impl ZSetValue {
         Ok(zset)
     }
 
-    /// Changes the encoding if necessary, before `count` members are added.
+    /// Prepares to add `count` members: converts to a tree if that many would not fit in a listpack.
     pub fn expect(&mut self, count: usize, limits: &Limits) {
         if count > limits.zset_max_listpack_entries {
             self.convert_to_tree();
@@ -235,7 +237,8 @@ impl ZSetValue {
         self.repr = Repr::Tree(tree);
     }
 
-    /// Changes the encoding to a listpack if possible, at the end of ZUNIONSTORE or loading.
+    /// Converts to a listpack if the set is within the listpack limits. Used after building a set, as in ZUNIONSTORE or
+    /// loading.
     pub fn compact(&mut self, limits: &Limits) {
         let Repr::Tree(tree) = &self.repr else { return };
         if tree.len() > limits.zset_max_listpack_entries {
@@ -263,14 +266,14 @@ impl ZSetValue {
     /// The number of members that [`ZSetValue::prefetch`] loads together.
     pub const PREFETCHED: usize = 16;
 
-    /// Prefetches what the lookups of these members will read.
+    /// Prefetches the memory needed to look up `members`.
     pub fn prefetch<'m>(&self, members: impl Iterator<Item = Element<'m>>) {
         if let Repr::Tree(tree) = &self.repr {
             tree.prefetch(members.map(|member| short_hash(member.text(&mut itoa::Buffer::new()))));
         }
     }
 
-    /// Returns the scores of several members. This is faster than one call for each.
+    /// Returns the scores of several members. Prefetching makes this faster than separate lookups.
     pub fn scores<'a>(&'a self, members: &'a [&'a [u8]]) -> impl Iterator<Item = Option<f64>> + 'a {
         members.chunks(Self::PREFETCHED).flat_map(|some| {
             if some.len() > 1 {
@@ -280,7 +283,7 @@ impl ZSetValue {
         })
     }
 
-    /// Returns the score of a member, and its location in a tree.
+    /// Returns a member's score and, if the set is a tree, the member's location.
     fn find(&self, member: &[u8]) -> Option<(f64, Option<MemberLocation>)> {
         match &self.repr {
             Repr::Listpack(pack) => pack::find(pack, member).map(|(_, score)| (score, None)),
@@ -337,7 +340,7 @@ impl ZSetValue {
 
     /// Like [`ZSetValue::insert`], without a search.
     ///
-    /// Requires: the member is new, and the last one in order.
+    /// Requires: the member is new, and sorts after all existing elements.
     pub fn push(&mut self, member: &[u8], score: f64, limits: &Limits) {
         self.insert_new(member, score, limits, pack::push);
     }
@@ -385,7 +388,7 @@ impl ZSetValue {
         Some(score)
     }
 
-    /// Returns the rank of a member, beginning with the lowest score, and its score.
+    /// Returns a member's rank and score. Rank 0 has the lowest score.
     pub fn rank(&self, member: &[u8]) -> Option<(usize, f64)> {
         match &self.repr {
             Repr::Listpack(pack) => {
@@ -419,7 +422,8 @@ impl ZSetValue {
         start..self.rank_of(&range.end()).max(start)
     }
 
-    /// Returns the ranks of the elements with members in `range`. All scores must be equal.
+    /// Returns the ranks of the elements with members in `range`. The result is meaningful only if all scores are
+    /// equal.
     pub fn ranks_by_lex(&self, range: &LexRange<'_>) -> Range<usize> {
         let start = self.rank_of(&range.start());
         start..self.rank_of(&range.end()).max(start)
@@ -430,8 +434,8 @@ impl ZSetValue {
         self.range(0..self.len())
     }
 
-    /// Returns the elements with these ranks. [`index_range`](super::list::index_range) converts ranks that
-    /// can be negative.
+    /// Returns the elements with these ranks. Use [`index_range`](super::list::index_range) to resolve negative indices
+    /// first.
     pub fn range(&self, ranks: Range<usize>) -> Iter<'_> {
         Iter(match &self.repr {
             Repr::Listpack(pack) => IterRepr::Listpack(pack::iter(pack, ranks)),
@@ -525,7 +529,7 @@ impl ZSetValue {
         (0..count).filter_map(|_| self.random(rng)).collect()
     }
 
-    /// Returns up to `count` different random elements, in order.
+    /// Returns up to `count` distinct random elements, in sort order.
     pub fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<ScoredMember<'_>> {
         let chosen = distinct_indices(self.len(), count, rng);
         match &self.repr {

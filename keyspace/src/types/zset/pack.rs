@@ -25,7 +25,7 @@ pub(super) fn find(pack: &Listpack, member: &[u8]) -> Option<(Pos, f64)> {
     Some((pos, score_of(pack.at(pack.next(pos)?))))
 }
 
-/// Inserts a new member at its position.
+/// Inserts a new member in sort order.
 pub(super) fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
     // Fast path: scores are often timestamps, so new members tend to go last.
     if pack.iter().next_back().is_some_and(|last| score_of(last) < score) {
@@ -49,7 +49,7 @@ pub(super) fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
     }
 }
 
-/// Appends a new member, which must be the last one in order.
+/// Appends a new member, which must sort after all existing elements.
 pub(super) fn push(pack: &mut Listpack, member: &[u8], score: f64) {
     pack.push_back(member);
     with_element(score, |score| pack.push_back_element(score));
@@ -61,7 +61,8 @@ pub(super) fn remove(pack: &mut Listpack, member: &[u8]) {
     }
 }
 
-/// Calls `write` with the element for a score: an integer if this does not change the value, or a text.
+/// Encodes `score` as a listpack element and passes it to `write`. The element is an integer if that is lossless, and a
+/// string otherwise.
 fn with_element<R>(score: f64, write: impl FnOnce(Element<'_>) -> R) -> R {
     match double_as_i64(score) {
         Some(integer) => write(Element::Int(integer)),

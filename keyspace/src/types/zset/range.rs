@@ -1,4 +1,4 @@
-//! Ranges of scores and of members.
+//! Score ranges and lexicographic ranges for sorted sets.
 
 use super::tree::Bound;
 use crate::types::number::parse_double_bound;
@@ -16,7 +16,7 @@ impl ScoreRange {
     pub const ALL: ScoreRange =
         ScoreRange { min: f64::NEG_INFINITY, max: f64::INFINITY, min_exclusive: false, max_exclusive: false };
 
-    /// Parses two bounds. `(` excludes a bound. Returns `None` if one is not a number.
+    /// Parses two bounds. A `(` prefix makes a bound exclusive. Returns `None` if either bound is not a number.
     pub fn parse(min: &[u8], max: &[u8]) -> Option<Self> {
         let parse = |text: &[u8]| match text {
             [b'(', rest @ ..] => parse_double_bound(rest).map(|bound| (bound, true)),
@@ -46,7 +46,7 @@ impl ScoreRange {
     }
 }
 
-/// The position before or after all elements with a score.
+/// The position just before all elements whose score is `score`, or just after them if `after_equal` is set.
 pub(super) struct ScoreBound {
     score: f64,
     after_equal: bool,

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!  root      │ branch │ branch │ branch │ …                     no limit
-//!  branch    │ first score, count and number of each leaf │     up to 256 leaves
+//!  branch    │ first score, count and ID of each leaf │         up to 256 leaves
 //!  leaf      │ scores, members │                              up to 64 members
 //! ```
 //!
-//! Three levels are sufficient: with a hundred million members, the root has about ten thousand branches, and
-//! adding their counts takes about as long as the rest of the search. The number of a leaf never changes. So
-//! the [`MemberIndex`] can contain the leaf of each member, and no member is stored twice.
+//! Three levels are sufficient: with a hundred million members, the root has about ten thousand branches, and summing
+//! their counts takes about as long as the rest of the search. Leaf IDs are stable, so the [`MemberIndex`] can store
+//! each member's leaf ID instead of a second copy of the member.
 
 use super::index::{LeafId, MemberIndex};
 use super::leaf::{Leaf, Member};
@@ -25,11 +25,11 @@ const SEGMENT: usize = 256;
 
 /// A search bound in the sort order. [`is_before`](Bound::is_before) returns true for the elements that precede it.
 pub(super) trait Bound {
-    /// Returns the score of this position. Elements with other scores need no further comparison. `None` if
-    /// scores do not matter.
+    /// Returns the bound's score, or `None` for a lexicographic bound. An element with a different score can be ordered
+    /// without comparing its member.
     fn score(&self) -> Option<f64>;
 
-    /// Whether an element with the same score is before this position. Calls `member` only if necessary.
+    /// Breaks a tie on score: returns whether the element precedes this bound. Calls `member` only if necessary.
     fn is_passed_by<'a>(&self, member: impl FnOnce() -> &'a [u8]) -> bool;
 
     fn is_before<'a>(&self, score: f64, member: impl FnOnce() -> &'a [u8]) -> bool {
@@ -39,7 +39,7 @@ pub(super) trait Bound {
         }
     }
 
-    /// Returns how many of the given sorted elements are before this position.
+    /// Returns how many of the given sorted elements precede this bound.
     fn partition<'a>(&self, scores: &[f64], member: impl Fn(usize) -> &'a [u8]) -> usize {
         // Search by score alone first, which needs no unpredictable branches.
         let (mut low, mut high) = match self.score() {
@@ -49,7 +49,7 @@ pub(super) trait Bound {
                 if scores.get(low) != Some(&own) {
                     return low;
                 }
-                // In most cases, only one element has this score.
+                // Skip the second binary search in the common case that only one element has this score.
                 let rest = &scores[low + 1..];
                 let more = rest.first() == Some(&own);
                 (low, low + 1 + if more { rest.partition_point(|score| *score == own) } else { 0 })
@@ -85,14 +85,14 @@ struct Branch {
     leaves: Vec<LeafId>,
     /// The first score of each leaf.
     firsts: Vec<f64>,
-    /// The number of members of each leaf.
+    /// The number of members in each leaf.
     counts: Vec<u32>,
-    /// The number of members of all leaves.
+    /// The sum of `counts`.
     len: usize,
 }
 
-/// **Invariants:** no leaf or branch is empty. `firsts` and `counts` match the leaves. The index has exactly
-/// one entry per member, with its leaf.
+/// **Invariants:** no leaf or branch is empty. Each branch's `firsts` and `counts` match its leaves. `index` has
+/// exactly one entry per member, which points to that member's leaf.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Tree {
     branches: Vec<Branch>,
@@ -155,7 +155,7 @@ impl Tree {
         self.leaves.get(self.branches[place.branch].leaves[place.slot])
     }
 
-    /// Prefetches what [`Tree::find`] reads for these hashes. The memory for all of them is loaded in parallel.
+    /// Prefetches the memory that [`Tree::find`] will read for these hashes, so that their cache misses overlap.
     pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u32>) {
         let mut hashes = hashes.inspect(|&hash| self.index.prefetch(hash));
         let hashes: [_; super::ZSetValue::PREFETCHED] = std::array::from_fn(|_| hashes.next());
@@ -186,7 +186,8 @@ impl Tree {
         before + branch.counts[..place.slot].iter().map(|&count| count as usize).sum::<usize>() + place.offset
     }
 
-    /// Returns the position of a bound, in the last leaf that begins before it. `None` if the tree is empty.
+    /// Returns the path to `bound`, or `None` if the tree is empty. A bound between two leaves resolves to the end of
+    /// the earlier leaf.
     fn locate(&self, bound: &impl Bound) -> Option<TreePath> {
         // Fast path for loading: RDB files list members in descending order, so each is inserted at the front.
         let first = TreePath { branch: 0, slot: 0, offset: 0 };
@@ -377,7 +378,8 @@ impl Tree {
         if self.stays_in_place(spot, score, member) {
             return self.leaves.get_mut(spot.leaf).set_score(spot.offset, score);
         }
-        // The index is updated only once, with the new leaf. Until then, it contains the old one.
+        // Leave the index entry pointing to the old leaf during the move, so that `put_in` has to update it at most
+        // once.
         if let Some(place) = self.place_of(spot, member) {
             let block = self.leaves.get(spot.leaf).long_member(spot.offset).cloned();
             let member = block.map_or(Member::Short(member), Member::Long);
@@ -386,8 +388,8 @@ impl Tree {
         }
     }
 
-    /// Whether a member keeps its position in the leaf with a new score. This is the case for most small
-    /// changes.
+    /// Whether a member's score can be updated without moving the member, as is true of most small changes. Always
+    /// false for the first and last members of a leaf.
     fn stays_in_place(
         &self,
         MemberLocation { leaf, offset, .. }: MemberLocation,
@@ -421,7 +423,7 @@ impl Tree {
         }
     }
 
-    /// Removes `count` elements of one leaf.
+    /// Removes `count` elements from one leaf and from the index, starting at `place`.
     fn remove_at(&mut self, place: TreePath, count: usize) {
         let id = self.branches[place.branch].leaves[place.slot];
         let leaf = self.leaves.get(id);
@@ -448,7 +450,7 @@ impl Tree {
         self.merge_branch(place.branch);
     }
 
-    /// Updates the data of a leaf in its branch.
+    /// Updates the first score and member count that a branch caches for one of its leaves.
     fn refresh(&mut self, branch: usize, slot: usize) {
         let branch = &mut self.branches[branch];
         let leaf = self.leaves.get(branch.leaves[slot]);
@@ -545,11 +547,11 @@ impl Tree {
     }
 }
 
-// ---- Leaves by number ------------------------------------------------------------------------------------
+// ---- Leaves by ID ----------------------------------------------------------------------------------------
 
 #[derive(Clone, Default, Debug)]
 struct Leaves {
-    /// A clone shares each leaf until it changes.
+    /// The leaves, indexed by ID minus one, and shared copy-on-write with clones of the tree.
     leaves: Segments<Arc<Leaf>, SEGMENT>,
     /// The IDs of removed leaves, for reuse.
     free: Vec<LeafId>,

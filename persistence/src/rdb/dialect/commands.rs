@@ -71,7 +71,7 @@ const TABLE: &[(&str, Condition, &[Dialect])] = &[
 ];
 
 impl Dialect {
-    /// Whether the servers of this dialect can apply a command that a master has logged.
+    /// Whether a replica of this dialect can execute the given replicated command.
     pub fn applies<'a>(self, words: impl Iterator<Item = &'a [u8]> + Clone) -> bool {
         let word = |at: usize| words.clone().nth(at).unwrap_or_default();
         let reads = |payload| version_of(payload).is_some_and(|dialect| self.reads(dialect));
@@ -104,7 +104,8 @@ impl Dialect {
     }
 }
 
-/// Returns the words before the user's fields and values, which follow the options of some commands.
+/// Returns the option arguments in `words`. Stops before any user-supplied fields and values, which could be mistaken
+/// for options.
 fn options<'a>(command: &str, words: impl Iterator<Item = &'a [u8]>) -> impl Iterator<Item = &'a [u8]> {
     let mut previous: &[u8] = b"";
     words.take_while(move |&word| {

@@ -1,4 +1,6 @@
 //! A codec for each value type: its RDB encodings, the commands that rebuild it, and the dialects that support it.
+//!
+//! A *dialect* is the RDB format of a particular Redis or Valkey release.
 
 mod bloom;
 pub mod hash;
@@ -35,10 +37,11 @@ pub(crate) trait Codec: ValueType {
         None
     }
 
-    /// Returns the type byte of the value in a dialect.
+    /// Returns the RDB type byte for this value in `dialect`.
     fn kind(&self, dialect: Dialect) -> u8;
 
-    /// Appends what follows the type byte and the key. Calls [`StreamingBuffer::flush_if_full`] between the parts of a large value.
+    /// Appends the encoded value, without the type byte or key. Calls [`StreamingBuffer::flush_if_full`] between the
+    /// parts of a large value.
     fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>);
 
     /// Returns whether this codec decodes the given RDB type.
@@ -53,7 +56,8 @@ pub(crate) trait Codec: ValueType {
     /// Appends the commands that create the value, for an AOF without the RDB preamble.
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]);
 
-    /// Returns the value's [supplement](super::supplement), if the encoder's dialect cannot represent all its state.
+    /// Encodes any state that the encoder's dialect cannot represent as a [supplement](super::supplement), an extra
+    /// field that only Balas reads. Returns `None` if there is no such state.
     fn supplement(&self, _: &Encoder) -> Option<Vec<u8>> {
         None
     }
@@ -63,7 +67,8 @@ pub(crate) trait Codec: ValueType {
         Ok(())
     }
 
-    /// Removes the state that has expired since the value was saved. This causes no event, and is not logged.
+    /// Removes any state that has expired since the value was saved. The removal fires no keyspace event and is not
+    /// propagated.
     fn drop_expired_state(&mut self, _now_ms: i64) {}
 }
 

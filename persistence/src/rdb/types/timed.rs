@@ -7,17 +7,17 @@ use crate::rdb::dump::append_footer;
 use crate::rdb::encode::put_len;
 use keyspace::types::hash::{Field, HashValue};
 
-/// Redis' encodings limit field expiries to 48 bits.
+/// Exclusive upper bound on a field's expire time, which Redis' encodings limit to 48 bits.
 pub(super) const EXPIRY_LIMIT_MS: u64 = 1 << 48;
 
 /// Appends fields in Redis' format: the earliest expiry, a count, then each field's expiry followed by the output of
-/// `append`. A field's expiry is stored as its offset from the earliest plus 1, or 0 if it does not expire.
+/// `append`. A field's expiry is stored as `expiry - earliest + 1`, or 0 if the field does not expire.
 pub(super) fn encode(
     out: &mut StreamingBuffer<'_, '_>,
     fields: &HashValue,
     append: impl Fn(&mut Vec<u8>, Field<'_>),
 ) {
-    // Valkey allows times that this format cannot represent.
+    // Clamp the expire times, because Valkey allows values that this format cannot represent.
     let fitted = |at_ms: i64| at_ms.clamp(1, EXPIRY_LIMIT_MS as i64 - 1);
     let first_ms = fitted(fields.first_expiry_ms().unwrap_or(0));
     out.extend_from_slice(&first_ms.to_le_bytes());
@@ -29,7 +29,7 @@ pub(super) fn encode(
     }
 }
 
-/// Appends a command for each expiry: HPEXPIREAT with the keyword FIELDS, or the same for a set.
+/// Appends one command per expiring field: `HPEXPIREAT … FIELDS` for a hash, or `SPEXPIREAT … MEMBERS` for a set.
 pub(super) fn rebuild(
     out: &mut StreamingBuffer<'_, '_>,
     [name, key, keyword]: [&[u8]; 3],

@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 
 pub(super) struct Columns<'a> {
     definition: &'a Definition,
-    /// In dialect 3 and later, the reply has all matches of a JSON path. The pipeline still uses only the first.
+    /// Whether the reply shows all matches of a JSON path, as in DIALECT 3 and later. The pipeline still uses only the
+    /// first match.
     shows_arrays: bool,
-    /// The columns of the properties that come from the index in lower case.
+    /// Maps property names to columns, for properties whose values are read from the index in lowercased form.
     normalized: BTreeMap<Vec<u8>, usize>,
     pub inputs: Inputs,
     pub list: Vec<Column>,
@@ -25,7 +26,7 @@ pub(super) struct Columns<'a> {
     loads_all: bool,
     /// Whether the rows represent groups rather than documents.
     is_grouped: bool,
-    /// The number of fields of all COLLECT reducers.
+    /// The total number of fields across all COLLECT reducers.
     pub collected: usize,
 }
 
@@ -76,7 +77,8 @@ impl<'a> Columns<'a> {
         Ok(column)
     }
 
-    /// Returns the column of a property. A field of the schema needs no LOAD.
+    /// Returns the column of a property, adding it if needed. Schema fields are loaded implicitly, without a LOAD
+    /// clause.
     pub(super) fn find(&mut self, name: &[u8]) -> Result<usize, Error> {
         if let Some(&column) = self.by_name.get(name) {
             return Ok(column);

@@ -1,4 +1,5 @@
-//! Turns the clauses of an aggregation into stages.
+//! Turns the clauses of an aggregation into *stages*. A stage is any number of APPLY and FILTER steps, followed by one
+//! GROUPBY, SORTBY or LIMIT.
 
 mod columns;
 mod reduce;
@@ -28,7 +29,7 @@ const DEFAULT_LIMIT: usize = 10;
 struct Planner<'a> {
     columns: Columns<'a>,
     parameters: BTreeMap<&'a [u8], &'a [u8]>,
-    /// The size of all expressions, with their parameters.
+    /// The total size in bytes of the expressions parsed so far, including the values of their parameters.
     expression_bytes: usize,
     max_results: usize,
     stages: Vec<Stage>,
@@ -50,8 +51,8 @@ pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Re
     };
     planner.begin(&request, syntax)?;
     let mut clauses = Vec::from_iter(&syntax.clauses);
-    // A LIMIT right before the first SORTBY applies after the sort, even if KNN or FT.HYBRID has already ordered the
-    // rows.
+    // A LIMIT right before the first SORTBY applies after the sort. `Planner::sort` handles this only for unordered
+    // rows, so swap the two clauses if KNN or FT.HYBRID has already added a sort stage.
     if let Some(at @ 1..) = clauses.iter().position(|clause| matches!(clause, Clause::Sort(..)))
         && matches!(clauses[at - 1], Clause::Limit { .. })
         && !planner.stages.is_empty()
@@ -221,7 +222,8 @@ impl<'a> Planner<'a> {
     fn sort(&mut self, keys: Args<'_>, max: usize) -> Result<(), Error> {
         let keys = self.columns.sort_keys(keys)?;
         match &mut self.stages[..] {
-            // A LIMIT on unordered rows may keep any of them, so merge the sort into it and keep the top rows.
+            // A LIMIT on unordered rows is free to choose which rows it keeps, so fold this sort into the preceding
+            // LIMIT and keep the top rows.
             [Stage { end: StageEnd::Select(limit), .. }]
             | [.., Stage { end: StageEnd::Group(_), .. }, Stage { end: StageEnd::Select(limit), .. }]
                 if limit.keys.is_empty() && self.steps.is_empty() =>
@@ -234,7 +236,7 @@ impl<'a> Planner<'a> {
     }
 
     fn limit(&mut self, start: usize, end: usize) -> Result<(), Error> {
-        // The previous stage does not need to keep more rows than this one uses.
+        // Push the limit down into the previous stage, unless a FILTER in between may drop rows.
         if let Some(Stage { end: StageEnd::Select(before), .. }) = self.stages.last_mut()
             && !self.steps.iter().any(|step| matches!(step, Step::Filter(_)))
         {
@@ -251,8 +253,8 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Sets the row width of all stages since the last GROUPBY. They share one width, because a later stage may add a
-    /// column that the first stage must load.
+    /// Sets the row width (column count) of all stages since the last GROUPBY. These stages share one width, because a
+    /// later stage may add a column that the first stage must load.
     fn set_widths(&mut self) {
         for stage in self.stages.iter_mut().filter(|stage| stage.width == 0) {
             stage.width = self.columns.list.len().max(1);

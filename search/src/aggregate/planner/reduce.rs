@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::limits;
 use std::collections::BTreeSet;
 
-/// The maximum length of a COLLECT field name. Names are copied into every entry.
+/// The maximum length of a COLLECT field name. It is limited because the name is copied into every collected entry.
 const COLLECTED_NAME_MAX_BYTES: usize = 256;
 
 impl ReduceClause<'_> {

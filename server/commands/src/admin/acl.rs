@@ -1,4 +1,4 @@
-//! ACL and its subcommands, and applying rule changes to connected clients.
+//! ACL and its subcommands. Also applies rule changes to connected clients.
 
 use crate::common::help::help;
 use crate::common::prelude::*;
@@ -500,8 +500,8 @@ const ACL: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-/// Applies changed ACL rules to all clients. Disconnects those that would still receive data that is not allowed any
-/// more.
+/// Applies changed ACL rules to all clients, and disconnects any client that would keep receiving data it may no longer
+/// see.
 pub(crate) fn apply_to_sessions(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>) {
     let server = cx.server.clone();
     cx.session.refresh_permissions(&server.acl);
@@ -516,9 +516,10 @@ pub(crate) fn apply_to_sessions(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>) {
     });
 }
 
-/// Whether a client is using MONITOR or CLIENT TRACKING BCAST but has lost permission to run that command. It would
-/// keep receiving all commands, or the names of changed keys. Merely stopping the messages is not enough: without
-/// invalidations, the client would keep using stale cached values.
+/// Whether a client is using MONITOR or CLIENT TRACKING BCAST but has lost permission to run that command.
+///
+/// Such a client must be disconnected, or it would keep receiving all commands or the names of changed keys. Merely
+/// stopping the messages is not enough: without invalidations, the client would keep using stale cached values.
 fn receives_forbidden_data(session: &Session) -> bool {
     let may_run = |name: &str, argv: &[&[u8]]| {
         let command = table().each().find(|command| command.spec.name == name);
@@ -540,7 +541,7 @@ fn disconnect_users(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>, removed: &[Arc<U
     let server = cx.server.clone();
     let is_removed = |session: &Session| removed.iter().any(|user| session.is_user(user));
     if is_removed(cx.session) {
-        // The session keeps its user, so that the rest of a transaction does not run with the default user's
+        // Do not log out the calling client, or the rest of its transaction would run with the default user's
         // permissions.
         cx.session.close_after_reply();
     }
@@ -552,8 +553,8 @@ fn disconnect_users(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>, removed: &[Arc<U
     });
 }
 
-/// Disconnects the clients of `user` that are subscribed to a channel or pattern that its rules do not allow any more.
-/// `old` are the rules before the change.
+/// Disconnects the clients of `user` that are subscribed to a channel or pattern the user may no longer access. `old`
+/// holds the user's rules before the change.
 fn disconnect_forbidden_subscribers(
     cx: &mut Cx<'_>,
     proof: ExclusiveProof<'_>,
@@ -567,7 +568,7 @@ fn disconnect_forbidden_subscribers(
     let allowed: Vec<Box<[u8]>> = new.selectors().flat_map(|s| s.channels.iter().cloned()).collect();
     let has_lost_channels = |s: &Selector| s.all_channels || s.channels.iter().any(|c| !allowed.contains(c));
     if !old.selectors().any(has_lost_channels) {
-        // Everything that was allowed still is, so no client needs to be checked.
+        // The user has not lost access to any channel, so no client needs to be checked.
         return;
     }
     let has_forbidden_subscription = |session: &Session| {

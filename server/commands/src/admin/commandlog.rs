@@ -4,7 +4,7 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use stats::LogKind;
 
-/// The number of entries that SLOWLOG GET shows without a count.
+/// The number of entries that SLOWLOG GET returns by default.
 const COUNT_DEFAULT: usize = 10;
 
 /// Parses the number of entries. -1 means all.

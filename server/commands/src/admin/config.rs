@@ -54,8 +54,9 @@ fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Whether a glob pattern may return a parameter's alias. Redis tools such as exporters recognize passwords by
-/// parameter name, and would publish `primaryauth`.
+/// Whether CONFIG GET with a glob pattern may return a parameter under its alias. When identifying as Redis, aliases of
+/// non-empty passwords are hidden: Redis tools such as exporters redact passwords by parameter name, and would leak one
+/// under an unfamiliar name like `primaryauth`.
 fn shows_alias(cx: &Cx<'_>, row: usize) -> bool {
     let is_password = || PARAMS[row].flags.sensitive && !cx.server.config.text_of(row).is_empty();
     cx.settings.identity == Identity::Valkey || !is_password()
@@ -64,7 +65,7 @@ fn shows_alias(cx: &Cx<'_>, row: usize) -> bool {
 /// CONFIG SET: sets all the given parameters, or none of them.
 fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let rows = rows_to_set(cx, args.clone())?;
-    // Skip unchanged values, which operators and client libraries set repeatedly.
+    // Return early if nothing changes, because operators and client libraries often set the same values repeatedly.
     if rows
         .iter()
         .all(|&(row, _, value)| !PARAMS[row].flags.rereads_files && cx.server.config.has(row, text_of(value)))
@@ -79,7 +80,7 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         new.set(row, &words).map_err(|reason| failed(&name.to_ascii_lowercase(), &reason))?;
     }
     if new.text("requirepass") != old.text("requirepass") {
-        // The new password also replaces `requirepass-extra`. Otherwise, ACL LOAD or a restart would make that extra
+        // Changing the password also clears `requirepass-extra`. Otherwise, ACL LOAD or a restart would make the extra
         // password valid again.
         let extra = row_of("requirepass-extra").expect("in the table");
         new.set(extra, &[String::new()]).expect("a valid value");
@@ -98,8 +99,8 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Returns the positions of sensitive values. A name that is unknown may be a password in the wrong place,
-/// like `"requirepass x"` in one argument.
+/// Returns the positions of the CONFIG SET arguments to redact. Unknown parameter names and their values are included,
+/// because they may contain a misplaced password, as when `"requirepass x"` is sent as one argument.
 fn sensitive_values(argv: Argv<'_>) -> Vec<usize> {
     let mut found = Vec::new();
     for name in (2..argv.len()).step_by(2) {
@@ -116,7 +117,7 @@ fn sensitive_values(argv: Argv<'_>) -> Vec<usize> {
 /// A parameter's index in `PARAMS`, the name or alias that the client used, and the new value.
 type Assignment<'a> = (usize, &'a [u8], &'a [u8]);
 
-/// Finds the parameters to set. Fails at the first one that must not be set.
+/// Parses the name-value pairs of CONFIG SET. Fails on the first parameter that is unknown, repeated or not settable.
 fn rows_to_set<'a>(cx: &Cx<'_>, mut args: Args<'a>) -> Result<Vec<Assignment<'a>>, ReplyError> {
     if !args.left().is_multiple_of(2) {
         return Err(ReplyError::SYNTAX);
@@ -140,7 +141,8 @@ fn rows_to_set<'a>(cx: &Cx<'_>, mut args: Args<'a>) -> Result<Vec<Assignment<'a>
         if flags.not_while_loading && cx.batch.loading != Loading::No {
             return Err(os::identity::naming_server(ReplyError::LOADING));
         }
-        // As in Redis, a command may set a parameter by its name and by its alias. The last value counts.
+        // Detect duplicates by name rather than by parameter: as in Redis, one command may set a parameter under both
+        // its name and its alias, and the last value wins.
         if rows.iter().any(|&(_, other, _)| other.eq_ignore_ascii_case(name)) {
             return Err(failed(name, "duplicate parameter"));
         }
@@ -198,8 +200,9 @@ pub(super) fn rewrite_file(server: &Server, file: &Path) -> io::Result<()> {
         .inspect_err(|error| os::log::warning(&format!("CONFIG REWRITE failed: {}", config::strerror(error))))
 }
 
-/// Runs [`rewrite_file`] on another thread, and waits only briefly for it. A slow disk must not delay a promoted
-/// server's reply to its Sentinel, because no master accepts writes until then.
+/// Runs [`rewrite_file`] on another thread, and waits only briefly for the result. Used when a Sentinel promotes this
+/// server: a slow disk must not delay the reply, because clients have no master to write to until the Sentinel receives
+/// it.
 fn rewrite_in_background(server: &Arc<Server>, file: &Path) -> io::Result<()> {
     const TIMEOUT: Duration = Duration::from_millis(500);
     let server = server.clone();

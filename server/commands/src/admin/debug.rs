@@ -1,4 +1,5 @@
-//! DEBUG: tools for testing the server. They run with exclusive access.
+//! DEBUG: tools for testing the server. All subcommands run with exclusive access, so no other command runs
+//! concurrently.
 
 use crate::admin::digest;
 use crate::common::digest::Digest;
@@ -79,13 +80,14 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
 }
 
-/// Replies OK to subcommands that tune Redis internals that Balas does not have.
+/// Replies OK without doing anything. Used for subcommands that tune Redis internals with no equivalent in Balas.
 fn without_effect(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.reply.ok();
     Ok(())
 }
 
-/// Parses a number like C's `atoi`: up to the first other character, and 0 if there are no digits.
+/// Parses an integer like C's `atoi`: stops at the first non-digit after an optional minus sign, and returns 0 if there
+/// are no digits.
 fn parse_like_atoi(text: &[u8]) -> i64 {
     let text = String::from_utf8_lossy(text);
     let end = text.char_indices().find(|&(i, c)| !(c.is_ascii_digit() || i == 0 && c == '-'));
@@ -210,7 +212,7 @@ fn log(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn entry<'k>(cx: &'k mut Cx<'_>, key: &[u8]) -> Result<&'k Entry, ReplyError> {
-    // Also finds keys that have expired but are not removed yet.
+    // Ignore expiry, so that DEBUG can inspect keys that have expired but have not been deleted yet.
     cx.keys.replace_rules(store::LookupRules { ignores_expiry: true, ..*cx.keys.rules() });
     cx.keys.peek(key).ok_or(ReplyError::NO_SUCH_KEY)
 }
@@ -226,7 +228,7 @@ fn encoding_name(entry: &Entry) -> &'static str {
 }
 
 const DUMP_TYPE_BYTES: usize = 1;
-/// The version and the checksum.
+/// The size of a DUMP payload's footer, which holds the RDB version and a checksum.
 const DUMP_FOOTER_BYTES: usize = 10;
 
 fn object(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -234,7 +236,7 @@ fn object(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let limits = cx.settings.limits;
     let compress = cx.settings.rdb_compression;
     let entry = entry(cx, args.bytes()?)?;
-    // The length in an RDB file, which excludes the type and the footer of DUMP.
+    // Report the value's size in an RDB file: the DUMP payload minus its type byte and footer.
     let length = persistence::rdb::dump(entry.value(), compress)
         .len()
         .saturating_sub(DUMP_TYPE_BYTES + DUMP_FOOTER_BYTES);
@@ -421,7 +423,7 @@ fn reload(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let server = cx.server.clone();
     if save {
-        // In a transaction, the slots of earlier commands are still locked.
+        // Release any slot locks before saving: in a transaction, the slots used by earlier commands are still locked.
         cx.keys.unlock();
         server.disk.snapshots().save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
     }
@@ -454,7 +456,8 @@ fn loadaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Removes all keys, indexes and functions. Nothing is logged, because the same data is loaded afterwards.
+/// Removes all keys, search indexes and functions. Nothing is propagated to the AOF or replicas, because the same data
+/// is reloaded afterward.
 fn empty(cx: &mut Cx<'_>) {
     cx.server.data.indexes().clear();
     for db in 0..cx.settings.databases {
@@ -476,7 +479,7 @@ fn stringmatch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Returns the number of buckets that a hash table of Redis has for a number of elements.
+/// Returns the number of buckets that a Redis hash table would have for `elements` elements.
 fn redis_table_size(elements: usize) -> usize {
     elements.next_power_of_two().max(4)
 }

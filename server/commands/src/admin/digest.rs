@@ -11,7 +11,7 @@ use keyspace::{Entry, Keyspace, ValueRef, with_type};
 use os::identity;
 
 impl Digest {
-    /// Mixes an entry's type and value into the digest, and whether it has a TTL.
+    /// Mixes an entry into the digest: its type, its value, and whether it has a TTL.
     pub(crate) fn mix_value(&mut self, entry: &Entry) {
         self.mix(&with_type!(entry.type_of(), T => T::DIGEST_NUMBER).to_be_bytes());
         match entry.value() {
@@ -24,8 +24,8 @@ impl Digest {
         }
     }
 
-    /// Adds one item of a value. Unlike in Redis and Valkey, the content of JSON documents and Bloom filters is
-    /// included.
+    /// Mixes one part of a value, such as a list element or hash field, into the digest. Unlike Redis and Valkey, Balas
+    /// includes the contents of JSON documents and Bloom filters.
     fn add(&mut self, item: Content<'_>) {
         match item {
             Content::String(bytes) | Content::Bytes(bytes) => self.mix(bytes),
@@ -36,7 +36,8 @@ impl Digest {
             }
             Content::Field(field) => {
                 let mut pair = Digest::of_pair(&field.name.to_text(), &field.value.to_text());
-                // Redis records only that a field expires, and Valkey ignores its expiry.
+                // Match the server that Balas identifies as: Redis hashes whether a field has a TTL, while Valkey
+                // ignores field TTLs.
                 if identity::own() == Identity::Redis && field.expires_at_ms.is_some() {
                     pair.xor(b"!!hexpire!!");
                 }

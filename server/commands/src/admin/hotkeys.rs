@@ -7,7 +7,7 @@ use cluster_bus::SlotSet;
 use protocol::{Reply, SLOT_COUNT, Slot};
 use stats::hotkeys::{Options, Recording};
 
-/// The number of keys that are shown without COUNT.
+/// The number of hot keys to report if COUNT is omitted.
 const COUNT_DEFAULT: usize = 10;
 
 /// Reads a number from 1 to `max`.
@@ -15,7 +15,7 @@ fn parse_positive(args: &mut Args<'_>, max: i64, error: &'static str) -> Result<
     args.i64().ok().filter(|n| (1..=max).contains(n)).ok_or(ReplyError::fixed(error))
 }
 
-/// Reads METRICS, and returns whether CPU and NET are among them. Other names are ignored.
+/// Parses the METRICS option, and returns whether it lists CPU and NET, respectively. Unknown metric names are ignored.
 fn parse_metrics(args: &mut Args<'_>) -> Result<(bool, bool), ReplyError> {
     if args.left() < 2 || !args.flag("METRICS") {
         return Err(ReplyError::fixed("ERR METRICS parameter is required"));

@@ -9,7 +9,8 @@ use protocol::ReplyError;
 use session::SessionFlags;
 use text::InfoWriter;
 
-/// When a section is included in the reply. Each level also covers the cases listed before it.
+/// Determines which INFO requests include a section. The levels are cumulative: a request that includes all sections of
+/// one level also includes those of later levels. Any section can be requested by name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SectionLevel {
     ByName,
@@ -20,7 +21,7 @@ enum SectionLevel {
     ByDefault,
 }
 
-/// A section: the names for requesting it, when else it is shown, and the function that writes it.
+/// An INFO section: its names, the level at which it is included without being named, and the function that writes it.
 struct Section {
     names: &'static [&'static str],
     shown: SectionLevel,
@@ -67,7 +68,7 @@ const SECTIONS: &[Section] = &[
     section(&["users"], SectionLevel::WithEverything, "Users", |text, source| text.show(users::User::all(source))),
 ];
 
-/// The sections that a Sentinel has.
+/// The sections available in Sentinel mode.
 const SENTINEL_SECTIONS: [&str; 7] = ["server", "clients", "cpu", "stats", "sentinel", "dashboard", "setup"];
 
 /// Renders the requested sections, or the default sections if none are requested.

@@ -56,7 +56,7 @@ fn command_info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Replies with the ten elements of COMMAND INFO.
+/// Replies with the ten-element array that describes one command in COMMAND INFO.
 fn reply_info(reply: &mut Reply<'_>, command: &Command) {
     let (first, last, step, _) = legacy_range(command);
     reply.array(10);
@@ -94,7 +94,7 @@ fn reply_texts(reply: &mut Reply<'_>, fields: &[(&str, Option<&str>)]) {
 }
 
 fn shown_flags(command: &Command) -> Vec<String> {
-    // Ordered by bit. The flags above bit 31 do not exist in Redis and are not shown.
+    // List the flags in bit order, omitting those above bit 31, which do not exist in Redis.
     let shown = command.spec.flags.difference(HIDDEN) & Flags::from_bits_retain(u64::from(u32::MAX));
     let mut names: Vec<String> = shown.iter_names().map(|(name, _)| name.to_ascii_lowercase()).collect();
     if command.spec.group.module().is_some() {
@@ -114,8 +114,8 @@ fn category_names(acl: Acl) -> impl Iterator<Item = String> {
     acl.iter_names().map(|(name, _)| format!("@{}", name.to_ascii_lowercase()))
 }
 
-/// Returns the first key, the last key and the step, which described a command's keys before there were key
-/// specs. The last value is true if they do not cover all keys.
+/// Returns `(first, last, step, movable)`, the legacy description of key positions that predates key specs. `movable`
+/// is true if the range does not cover all of the command's keys.
 fn legacy_range(command: &Command) -> (i64, i64, i64, bool) {
     let mut movable = false;
     let mut range: Option<(i64, i64)> = None;

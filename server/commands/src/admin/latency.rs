@@ -6,10 +6,10 @@ use command_table::{Command, table};
 use stats::latency::{Event, Sample, Series};
 use std::collections::VecDeque;
 
-/// The width of LATENCY GRAPH, and the height of its bars.
+/// The width of LATENCY GRAPH in characters. `ROWS` is the maximum height of a bar.
 const COLUMNS: usize = 80;
 const ROWS: usize = 4;
-/// The characters for the top of a bar, by its height within the row. The rows below it are filled with `|`.
+/// The characters that can top a bar, from lowest to highest. The rest of the bar is drawn with `|`.
 const HEIGHTS: &[u8] = b"_o#";
 
 fn latest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -81,8 +81,7 @@ fn draw(event: Event, series: &Series, now_seconds: i64) -> String {
     text
 }
 
-/// Draws up to `COLUMNS` bars side by side. The age of each sample is written below its bar, from top to
-/// bottom.
+/// Draws up to `COLUMNS` bars side by side. Each sample's age is written vertically below its bar.
 fn draw_part(samples: &[Sample], low: u64, high: u64, now_seconds: i64) -> String {
     let steps = HEIGHTS.len() * ROWS;
     let range = (high - low).max(1);
@@ -137,8 +136,8 @@ fn doctor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// LATENCY HISTOGRAM: the distribution of running times, for the given commands with their subcommands, or
-/// for all.
+/// LATENCY HISTOGRAM: replies with the distribution of execution times for the given commands and their subcommands, or
+/// for all commands if none are given.
 fn histogram(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut commands: Vec<&'static Command> = Vec::new();
     if args.is_empty() {

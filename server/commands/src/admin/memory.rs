@@ -31,8 +31,8 @@ fn number(reply: &mut Reply<'_>, name: &str, n: f64) {
     reply.double_text(&double_text(n));
 }
 
-/// Valkey's additional MEMORY STATS fields. They are always 0, because Balas lacks these structures or counts them
-/// elsewhere.
+/// Valkey's additional MEMORY STATS fields. They are always 0, because Balas either lacks the corresponding structures
+/// or reports their memory in other fields.
 const STATS_OF_VALKEY: &[&str] = &[
     "replicas.repl.buffer",
     "cluster.slot_import",

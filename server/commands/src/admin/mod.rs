@@ -1,4 +1,4 @@
-//! Commands for operators: ACL, CLUSTER, CONFIG, DEBUG, INFO.
+//! Administrative commands, such as ACL, CLUSTER, CONFIG, DEBUG and INFO.
 
 pub(crate) mod acl;
 pub(crate) mod cluster;

@@ -7,7 +7,7 @@ fn save(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     if cx.server.disk.saves().is_saving() {
         return Err(ReplyError::fixed("ERR Background save already in progress"));
     }
-    // `save` has logged the reason.
+    // On failure, reply with a bare error: the cause has already been logged.
     cx.server.disk.snapshots().save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
     cx.reply.ok();
     Ok(())

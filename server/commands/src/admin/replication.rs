@@ -26,7 +26,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             log::notice(&format!("MASTER MODE enabled (user request from '{}')", client_line(cx)));
         }
         if cx.session.is(SessionFlags::SENTINEL) {
-            // Even if this server was a master already, the Sentinels have now confirmed its role.
+            // Record that the Sentinels have confirmed this server as master, even if it already had that role.
             server.data.history().settle();
         } else {
             server.replication.forget_former_peers();
@@ -39,8 +39,8 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let port = parse_i64(port).and_then(|port| u16::try_from(port).ok());
     let port = port.ok_or(ReplyError::fixed("ERR Invalid master port"))?;
     let host = String::from_utf8_lossy(host).into_owned();
-    // When an operator sends REPLICAOF, the new master's dataset is accepted whatever it contains. A Sentinel only
-    // names the old master's successor, so its command does not imply that consent.
+    // An operator's REPLICAOF counts as consent to replace the local dataset with the new master's, regardless of its
+    // contents. A Sentinel's REPLICAOF does not, because it only names the old master's successor.
     let is_sentinel = cx.session.is(SessionFlags::SENTINEL);
     let accept = || {
         if !is_sentinel {
@@ -57,8 +57,8 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(exclusive) = &mut cx.exclusive {
         server.replication.follow(&mut **exclusive, Master::at(&host, port), is_sentinel);
     }
-    // An enclosing transaction keeps logging its writes. They still belong to the old replication ID, because the link
-    // to the new master waits for the transaction to end.
+    // If this command is part of a transaction, the remaining writes are still logged under the old replication ID,
+    // because replication from the new master does not start until the transaction ends.
     accept();
     cx.reply.ok();
     Ok(())
@@ -87,8 +87,8 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     check_can_sync(cx)?;
     if cx.server.replication.will_reach(cx.server.data.log(), replid, offset) {
-        // The replica has received more from its last master than this node has. This node will soon catch
-        // up, which is faster than a full resynchronization.
+        // The requesting replica is ahead of this node, but this node will soon catch up. Ask the replica to retry,
+        // which is faster than a full resynchronization.
         return Err(ReplyError::fixed(
             "NOMASTERLINK Can't PSYNC yet: this replica is behind the requested offset",
         ));
@@ -139,8 +139,8 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Refuses a full sync until the Sentinels have confirmed this master's role. The sync would overwrite a replica that
-/// they may be about to promote.
+/// Refuses a full sync until the Sentinels have confirmed this master's role, because the sync would overwrite a
+/// replica that the Sentinels may be about to promote.
 fn check_role_is_known(cx: &Cx<'_>, replica: &str) -> HandlerResult {
     let Some(watched) = cx.server.replication.watched() else { return Ok(()) };
     watched.replica_asks(replica.to_owned());
@@ -150,7 +150,8 @@ fn check_role_is_known(cx: &Cx<'_>, replica: &str) -> HandlerResult {
     Ok(())
 }
 
-/// Refuses a full sync if this synchronous master has restarted and may have lost writes that the replica still has.
+/// With synchronous replication, refuses a full sync if this master has restarted and may have lost writes that the
+/// replica still has.
 fn check_has_all_writes(cx: &Cx<'_>, node_id: Option<&str>) -> HandlerResult {
     let replica = node_id.and_then(|id| cluster_bus::NodeId::parse(id.as_bytes()));
     match cx.server.cluster.as_ref().zip(replica) {
@@ -163,8 +164,8 @@ fn check_has_all_writes(cx: &Cx<'_>, node_id: Option<&str>) -> HandlerResult {
     }
 }
 
-/// Refuses a full sync if the replica could not load the snapshot. On NOMASTERLINK, a replica keeps its data, logs the
-/// message and retries.
+/// Refuses a full sync if the replica would be unable to load the snapshot. The error code is NOMASTERLINK, because it
+/// makes the replica keep its data, log the message and retry.
 fn check_readable(cx: &Cx<'_>) -> HandlerResult {
     let Some(handshake) = cx.session.replica() else { return Ok(()) };
     let admitted = cx.server.replication.admit_full_sync(handshake, cx.session.peer());
@@ -177,7 +178,7 @@ fn full_sync(cx: &mut Cx<'_>, expects_fullresync: bool) {
     cx.session.ask(ConnRequest::FullSync { needs_length, expects_fullresync });
 }
 
-/// PSYNC with FAILOVER: makes this replica the master, because its master asks it to.
+/// PSYNC with FAILOVER: promotes this replica at its master's request.
 fn promote_for_failover(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
     let server = cx.server.clone();
     log::notice(&format!("Failover request received for replid {}.", String::from_utf8_lossy(replid)));
@@ -192,7 +193,8 @@ fn promote_for_failover(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
     Ok(())
 }
 
-/// FAILOVER: hands the master role over to a replica, or aborts this. With RECOVER, this server becomes the master.
+/// FAILOVER: hands the master role over to a replica. ABORT cancels a failover in progress, and RECOVER makes this
+/// server the master.
 fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.settings.cluster_enabled {
         return Err(ReplyError::fixed(
@@ -233,7 +235,7 @@ fn failover_plan(args: &mut Args<'_>, now_ms: i64) -> Result<FailoverPlan, Reply
             plan.deadline_ms = deadline(timeout_ms, now_ms)?;
         } else if args.left() > 2 && plan.target.is_none() && args.flag("TO") {
             let host = String::from_utf8_lossy(args.bytes()?).into_owned();
-            // An invalid port becomes 0, which no replica has.
+            // Map an out-of-range port to 0, so that `check_failover` finds no matching replica.
             plan.target = Some((host, u16::try_from(args.i64()?).unwrap_or(0)));
         } else if !plan.force && args.flag("FORCE") {
             plan.force = true;
@@ -274,7 +276,8 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     if cx.server.replication.failover().is_under_way() {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while failing over"));
     }
-    // Stale data cannot be served while a full sync is about to replace it.
+    // A snapshot-only client that accepts stale data may sync while the master link is down, unless a full sync is
+    // about to replace this node's data.
     let may_be_stale = cx.server.replication.link_state() != replication::LinkState::Sync
         && cx.session.replica().is_some_and(|handshake| handshake.snapshot_only && handshake.accepts_stale);
     if cx.server.replication.is_link_down() && !may_be_stale {
@@ -293,7 +296,7 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// The options of REPLCONF that are accepted, and need no action here.
+/// REPLCONF options that are accepted but ignored.
 const IGNORED_OPTIONS: [&str; 2] = ["rdb-no-compress", "rdb-no-checksum"];
 
 fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -340,8 +343,8 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         } else if is("set-cluster-node-id") {
             handshake.node_id = cluster_bus::NodeId::parse(value).map(|id| id.to_string());
         } else if is("capa") && value == replication::CAPABILITY.as_bytes() {
-            // Every Balas release reads the Redis 7.4 formats, which can also carry the extra state that Balas saves
-            // for streams.
+            // Assume the Redis 7.4 formats for a Balas replica. Every Balas release can read them, and they can carry
+            // the extra state that Balas saves for streams.
             (handshake.is_balas, handshake.dialect) = (true, Some(Dialect::Redis74));
             reply = replication::CAPABLE_REPLY;
         } else if is("version") {
@@ -408,8 +411,8 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     Ok(())
 }
 
-/// REPLCONF BACKUP-TIME: records the Unix time of a completed backup, in milliseconds. 0 only declares that backups are
-/// expected.
+/// REPLCONF BACKUP-TIME: records the Unix time of a completed backup, in milliseconds. A value of 0 declares that
+/// backups are expected, without recording one.
 fn backup_time(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     let unix_ms = parse_i64(value).filter(|ms| *ms >= 0).ok_or(ReplyError::NOT_INTEGER)?;
     // Cap the time at now, because a future time would silence the alert for overdue backups.
@@ -436,7 +439,8 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         b"eof" => handshake.eof = true,
         b"stale-snapshot" => handshake.accepts_stale = true,
         b"psync2" => handshake.psync2 = true,
-        // Redis does not send its version, but this capability implies 8.0 or later. Using the channel is optional.
+        // Redis replicas do not send their version, so infer it from this capability, which implies 8.0 or later. The
+        // master is not required to use the RDB channel.
         b"rdb-channel-repl" => handshake.dialect = Some(Dialect::Redis88),
         _ if name == replication::KNOWS_STOP_MARK.as_bytes() => handshake.knows_stop_mark = true,
         _ if name == replication::READS_JSON_MARKS.as_bytes() => handshake.reads_json_marks = true,
@@ -510,8 +514,8 @@ fn wait_for_replicas(
     deadline_ms: Option<i64>,
     disks: Option<AofRequirement>,
 ) {
-    // Requesting acks grows the log. Skip it while writes are paused, because a failover may be waiting for a replica
-    // to reach the end of the log.
+    // Do not request acks while writes are paused. The request advances the replication offset, and a failover may be
+    // waiting for a replica to catch up with that offset.
     if !cx.batch.writes_paused {
         cx.server.replication.request_acks();
     }
@@ -525,8 +529,8 @@ fn wait_for_replicas(
     });
 }
 
-/// WAITAOF: like WAIT, but counts writes that are synced to the AOF, on this node (`own`, 0 or 1) and on
-/// replicas.
+/// WAITAOF: like WAIT, but waits until the client's writes have been fsynced to the AOF on this node (if `numlocal` is
+/// 1) and on the given number of replicas.
 fn waitaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let own = args.i64()?;
     if !(0..=1).contains(&own) {

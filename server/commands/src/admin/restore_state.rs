@@ -1,7 +1,7 @@
-//! RESTORE-STATE, with which `balas restore` tells a master that it [is being restored](store::Restore).
+//! RESTORE-STATE, which `balas restore` uses to tell a master that a [restore](store::Restore) is in progress.
 //!
-//! The tool first *claims* the server, which locks out other restores. It then sets a *note*, a text that marks the
-//! dataset as incomplete until the restore ends.
+//! The tool first *claims* the server, which locks out other restores. It then sets a *note*: a string whose presence
+//! marks the dataset as incomplete until the restore ends.
 
 use crate::common::help::help;
 use crate::common::prelude::*;
@@ -23,9 +23,10 @@ fn text<'a>(args: &mut Args<'a>) -> Result<&'a [u8], ReplyError> {
         .ok_or(ReplyError::fixed("ERR The text is too long"))
 }
 
-/// Whether the restore note can be written to the AOF and the replication stream, where it is wrapped in an EVAL. If
-/// EVAL is renamed, another server version with the same `rename-command` would fail to replay that entry, so `balas
-/// restore` stores the note in a key instead.
+/// Whether the restore note can be written to the AOF and the replication stream.
+///
+/// The note is logged inside an EVAL. If EVAL has been renamed, a different server version with the same
+/// `rename-command` could not replay that entry. In that case, `balas restore` stores the note in a key instead.
 fn can_log_note() -> bool {
     command_table::table().find(b"eval").is_some()
 }
@@ -96,15 +97,16 @@ fn end(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     if cx.session.is(SessionFlags::AOF_REPLAY) {
         cx.server.data.restore().replace(None);
     } else if remove_note(cx) || can_log_note() {
-        // Propagate even without a note: a replica may still have one after a failover to a version that ignores notes.
+        // Propagate the removal even if this node had no note. A replica may still have one, left over from a failover
+        // to a server version that ignores notes.
         propagate(cx, None);
     }
     cx.reply.ok();
     Ok(())
 }
 
-/// Ends any restore when the node leaves its cluster, so that it does not block backups of the next cluster that the
-/// node joins.
+/// Abandons any unfinished restore. Called when the node leaves its cluster, so that a leftover note does not block
+/// backups of the next cluster it joins.
 pub(super) fn abandon(cx: &mut Cx<'_>) {
     if remove_note(cx) {
         propagate(cx, None);
@@ -123,7 +125,8 @@ fn remove_note(cx: &Cx<'_>) -> bool {
     had_note
 }
 
-/// Checks that the user may run CLAIM. Otherwise `+@write` alone would allow END, as it does every write command.
+/// Checks that the user may run CLAIM. END needs this extra check because it is a write command, which `+@write` alone
+/// would allow.
 fn check_may_claim(cx: &Cx<'_>) -> HandlerResult {
     let words = ArgVec::from_iter([&b"RESTORE-STATE"[..], b"CLAIM", b"", b"0"]);
     let claim = command_table::table().original(b"restore-state").and_then(|all| all.subcommand(b"claim"));
@@ -158,8 +161,8 @@ fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     )
 }
 
-/// These are ADMIN commands, because a claim lifts `maxmemory` and a note blocks backups. Permission to write keys is
-/// not enough.
+/// The RESTORE-STATE subcommands. All except HELP are flagged ADMIN: a claim lifts `maxmemory` and a note blocks
+/// backups, so permission to write keys is not enough.
 const SUBCOMMANDS: &[CommandSpec] = &[
     row::server("get", 2, flags!(ADMIN | NOSCRIPT | CHANGES_NOTHING), get)
         .all_keys(key!(UPDATE))

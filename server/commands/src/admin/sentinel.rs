@@ -251,7 +251,7 @@ fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Changes all settings, or none if one is invalid.
+/// SENTINEL CONFIG SET: applies all of the given settings, or none of them if any is invalid.
 fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let words = texts(args);
     let mut values = cx.server.config.values();
@@ -287,7 +287,8 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let config = &cx.server.config;
     let proof = cx.proof();
     let (result, saved) = sentinel(cx).change(|machine, cx| {
-        // Update the configuration inside the closure, because `change` saves the file right after it.
+        // Update the configuration inside the closure, because `change` saves the config file as soon as the closure
+        // returns.
         machine.set_options(cx, options).map(|()| {
             config.replace(proof, values);
             log::configure(&config.settings());
@@ -374,7 +375,7 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         return Ok(());
     }
-    // As in Redis, an error does not revert the values before it.
+    // As in Redis, values are applied one at a time, and an error does not roll back those already set.
     while let Some(name) = args.next_opt() {
         let name = text_of(name);
         let value = args.next_opt();
@@ -394,7 +395,7 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// ROLE: the names of the masters.
+/// ROLE on a Sentinel: replies with the names of the monitored masters.
 pub(crate) fn role(cx: &mut Cx<'_>, sentinel: &Sentinel) -> HandlerResult {
     let names = sentinel.call(|machine, _| machine.master_names().map(str::to_owned).collect::<Vec<_>>());
     cx.reply.array(2);
@@ -455,7 +456,7 @@ fn sentinel_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     )
 }
 
-/// Begins a row of [`SENTINEL`].
+/// Creates an entry for the [`SENTINEL`] table, with the flags and complexity that most subcommands share.
 const fn subcommand(name: &'static str, arity: i32, handler: Handler) -> CommandSpec {
     row::sentinel(name, arity, flags!(ADMIN | SENTINEL | ONLY_SENTINEL), handler)
         .complexity("At most O(N) for N known masters, replicas and Sentinels.")
@@ -466,7 +467,7 @@ const SENTINEL: &[CommandSpec] = &[
         .since("2.8.4")
         .summary("Checks whether enough Sentinels are reachable for a failover.")
         .syntax("master-name"),
-    // Exclusive, because it does a read-modify-write of all settings.
+    // CONFIG needs exclusive access, because SET does a read-modify-write of all settings.
     row::sentinel("config", -4, flags!(ADMIN | SENTINEL | ONLY_SENTINEL | EXCLUSIVE), config)
         .syntax("action(SET=set{parameter value}...|GET=parameter...)")
         .since("6.2.0")

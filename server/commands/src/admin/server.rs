@@ -102,7 +102,7 @@ fn module_list(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// C modules are not supported, because they would run unsafe code in the process.
+/// Rejects MODULE LOAD and LOADEX. C modules are not supported, because they would run unsafe code in the process.
 fn module_refused(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     check_module_commands_allowed(cx)?;
     Err(ReplyError::fixed("ERR Error loading the extension. Please check the server logs."))

@@ -8,9 +8,9 @@ use protocol::Slot;
 use protocol::number::parse_u64;
 use std::collections::BTreeSet;
 
-/// CLUSTER SYNCSLOTS. When it comes from this node's master or the AOF, only the start and end of a slot import are
-/// recorded. The keys arrive as ordinary commands, and the other messages are ignored because they concern only the
-/// source and target masters.
+/// CLUSTER SYNCSLOTS. If the command comes from this node's master or the AOF, only the start and end of a slot import
+/// are recorded; the imported keys arrive separately, as ordinary commands. Other SYNCSLOTS messages are then ignored,
+/// because they concern only the source and target masters.
 pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !cx.session.must_obey() {
         return super::cluster::migrations::syncslots(cx, args);
@@ -37,7 +37,8 @@ pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Deletes the keys of `slots` in standalone mode, where several slots share a table.
+/// Deletes the keys in `slots` in standalone mode. Each key must be checked, because several slots share one hash table
+/// in that mode.
 fn trim_partitions(cx: &mut Cx<'_>, slots: &BTreeSet<Slot>) {
     let keyspace = cx.server.data.keyspace();
     let selected = cx.keys.db();
@@ -67,7 +68,7 @@ fn trimslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     {
         return Err(ReplyError::new(format!("ERR the slot {slot} is served by this node")));
     }
-    // Each deletion is logged as DEL, which all replicas support.
+    // The deletions are propagated as DEL rather than TRIMSLOTS, which not every replica supports.
     cx.keys.unlock();
     let keys_before = cx.server.data.keyspace().len();
     if cx.settings.cluster_enabled {

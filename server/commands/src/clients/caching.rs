@@ -35,7 +35,7 @@ fn parse<'a>(
     Ok((options, prefixes, has_both))
 }
 
-/// Returns a connected client's id and thread, for REDIRECT.
+/// Looks up the target client of REDIRECT, and returns its ID and the index of its IO thread.
 fn redirect_target(cx: &mut Cx<'_>, id: i64) -> Result<(u64, usize), ReplyError> {
     let mut found = (cx.session.id() as i64 == id).then_some(cx.session.thread());
     cx.each_other_client(cx.proof(), |thread, conn| {
@@ -66,7 +66,7 @@ fn tracking(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Checks that the options can be combined, also with those that the client has set before.
+/// Checks that the new options are compatible with each other and with the client's current options.
 fn check_options(
     current: Option<&TrackingOptions>,
     options: &TrackingOptions,

@@ -158,7 +158,7 @@ fn stop_waiting_for_replicas(conn: &mut Conn, error: Option<&ReplyError>, post: 
     let client = conn.session().id();
     let Some(Wait::Replicas { deadline_ms, .. }) = conn.wait() else { return false };
     if deadline_ms == Some(0) {
-        // The client has been unblocked already.
+        // A deadline of 0 means that the client has already been unblocked.
         return false;
     }
     match error {

@@ -10,12 +10,13 @@ use protocol::{Argv, Resp};
 use session::{ClientMode, ConnRequest};
 
 fn ping(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    // Reply BUSY even if the slow script runs on another thread. Monitoring tools and Sentinels use PING to detect it.
+    // Reply BUSY if a slow script is running on any thread, because monitoring tools and Sentinels use PING to detect
+    // busy scripts.
     if cx.server.data.busy().is_any() && cx.may_wait() {
         return Err(cx.server.data.busy().refusal());
     }
     if cx.session.is(SessionFlags::SUBSCRIBED) && cx.reply.resp == Resp::V2 {
-        // Subscribed clients expect only arrays in RESP2, like those of published messages.
+        // Reply with an array, because a subscribed RESP2 client expects every reply to look like a Pub/Sub message.
         let message = args.next_opt().unwrap_or_default();
         args.finish().map_err(|_| ReplyError::arity(cx.name()))?;
         cx.reply.array(2);
@@ -36,7 +37,7 @@ fn echo(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// SELECT. Its flag `TWO_DATABASES` is for transactions: the commands after it use keys of another database.
+/// SELECT. It is flagged `TWO_DATABASES` because, in a transaction, the commands after it access a different database.
 fn select(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = args.bytes()?;
     if cx.settings.is_redis_cluster() && crate::common::int(text)? != 0 {
@@ -55,7 +56,7 @@ fn auth(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Some(password) => (first, password),
     };
     args.finish()?;
-    // `AUTH <password>`, without a user.
+    // `AUTH <password>` without a username is an error if the default user has no password.
     if args.argv().len() == 2 && cx.server.acl.default.rules().needs_no_password {
         return Err(ReplyError::fixed(
             "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
@@ -89,7 +90,7 @@ fn authenticate(cx: &mut Cx<'_>, argv: Argv<'_>, name: &[u8], password: &[u8]) -
 }
 
 fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    // The protocol changes only when all options are valid. Errors are still sent with the old one.
+    // Switch protocols only after all options have been validated, so that errors are sent in the old protocol.
     let mut resp = cx.session.resp();
     if let Some(version) = args.peek() {
         resp = match args.i64() {
@@ -200,7 +201,8 @@ fn asking(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Fails if this client is never redirected. Valkey accepts READONLY and READWRITE in any case.
+/// Checks that this client can be redirected, since READONLY and READWRITE are meaningless otherwise. The check is
+/// skipped when identifying as Valkey, which always accepts both commands.
 fn require_redirects(cx: &Cx<'_>) -> HandlerResult {
     if cx.session.is(SessionFlags::FOLLOWS_REDIRECTS) || cx.settings.identity == Identity::Valkey {
         return Ok(());

@@ -22,7 +22,7 @@ enum Condition<'a> {
     LibName(&'a [u8]),
     LibVersion(&'a [u8]),
     Db(usize),
-    /// The client has all the flags with these letters.
+    /// Matches clients that have all of the given flag letters.
     Flags(&'a [u8]),
     Capabilities(&'a [u8]),
     MinAgeSeconds(i64),
@@ -83,7 +83,7 @@ fn ip_of(session: &Session) -> &str {
     ip.trim_start_matches('[').trim_end_matches(']')
 }
 
-/// Reads all numbers that follow, and sorts them.
+/// Consumes client IDs up to the first non-numeric argument, and returns them sorted.
 fn parse_ids(args: &mut Args<'_>, identity: Identity) -> Result<Vec<u64>, ReplyError> {
     const INVALID: ReplyError = ReplyError::fixed("ERR client-id should be greater than 0");
     let mut ids = Vec::new();
@@ -135,9 +135,9 @@ fn parse_letters<'a>(
     ))
 }
 
-/// The clients that meet all conditions.
+/// A filter that matches the clients that meet all of its conditions.
 pub(super) struct Filter<'a> {
-    /// Each condition, with the name of its filter.
+    /// The conditions, each with its option name, including any `NOT-` prefix.
     conditions: Vec<(String, Condition<'a>)>,
     /// The calling client's ID, if SKIPME excludes it.
     skipped: Option<u64>,
@@ -145,7 +145,7 @@ pub(super) struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    /// Reads all arguments. `skips_self` is the default of SKIPME.
+    /// Parses all remaining arguments as filter options. `skips_self` is the default for SKIPME.
     pub(super) fn parse(
         cx: &Cx<'_>,
         args: &mut Args<'a>,
@@ -162,7 +162,8 @@ impl<'a> Filter<'a> {
             }
             let name = String::from_utf8_lossy(args.bytes()?).to_ascii_uppercase();
             let mut condition = Condition::parse(cx, &name, args)?;
-            // A repeated filter replaces the earlier one, except that Valkey merges ID lists.
+            // A repeated filter replaces the earlier one. When identifying as Valkey, repeated ID lists are merged
+            // instead.
             let earlier =
                 conditions.iter().position(|(other, _)| *other == name).map(|at| conditions.remove(at).1);
             if let (Some(Condition::Ids(earlier)), Condition::Ids(ids), Identity::Valkey) =
@@ -177,7 +178,7 @@ impl<'a> Filter<'a> {
         Ok(Filter { conditions, skipped: skips_self.then_some(cx.session.id()), now_ms: cx.real_ms() })
     }
 
-    /// Returns the filter for the clients with one address.
+    /// Returns a filter that matches clients connected from `addr`.
     pub(super) fn of_address(cx: &Cx<'_>, addr: &'a [u8]) -> Filter<'a> {
         Filter {
             conditions: vec![("ADDR".to_owned(), Condition::Addr(addr))],

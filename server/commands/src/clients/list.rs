@@ -15,7 +15,7 @@ fn info(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// CLIENT LIST lines in one buffer, indexed by client ID and byte range. The index is sorted by ID.
+/// CLIENT LIST lines, stored in one buffer. `ranges` holds each line's client ID and byte range, sorted by ID.
 struct ClientListLines {
     text: String,
     ranges: Vec<(u64, Range<usize>)>,
@@ -54,7 +54,7 @@ fn list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let filter = Filter::parse(cx, &mut Args::new(args.argv(), args.position()), false);
     let ids: Option<Vec<i64>> = args.rest().skip(1).map(parse_i64).collect();
     let text = match (is_by_id && cx.settings.identity == Identity::Redis, ids, filter) {
-        // Redis keeps the order of the IDs, and shows a line twice if its ID is given twice.
+        // As in Redis, list clients in the order of the given IDs, and repeat a line if its ID is repeated.
         (true, Some(ids), _) => {
             let lines = ClientListLines::of(cx, |view| ids.contains(&(view.session.id() as i64)));
             ids.iter().filter_map(|id| lines.line_of(*id)).collect()
@@ -83,7 +83,7 @@ fn kill(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Closes the connections that match, and returns their number.
+/// Closes the connections that match `filter`, and returns how many were closed.
 fn close_all(cx: &mut Cx<'_>, filter: &Filter<'_>) -> i64 {
     let mut killed = 0;
     let server = cx.server.clone();

@@ -84,7 +84,8 @@ fn publish(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// Handles PUBLISH sent by a Sentinel. A [`Notice`] is addressed to the server itself, and is not delivered to
 /// subscribers.
 fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    /// How long INFO reports the outdated login. A Sentinel publishes every two seconds.
+    /// How long INFO keeps reporting that a Sentinel's login is outdated. This spans the two seconds between a
+    /// Sentinel's messages.
     const REPORT_MS: i64 = 5000;
     if cx.session.has_outdated_login() {
         let until_ms = os::clock::steady_ms() + REPORT_MS;
@@ -101,7 +102,7 @@ fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// PUBLISH on a Sentinel. Other Sentinels send it hello messages.
+/// Handles PUBLISH on a Sentinel, which accepts only hello messages from other Sentinels.
 fn publish_hello(cx: &mut Cx<'_>, sentinel: &Sentinel, args: &mut Args<'_>) -> HandlerResult {
     if args.bytes()? != Hello::CHANNEL.as_bytes() {
         return Err(ReplyError::fixed("ERR Only HELLO messages are accepted by Sentinel instances."));
@@ -116,8 +117,8 @@ fn spublish(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     publish_to(cx, args, true)
 }
 
-/// Publishes a message to clients of this node and to other nodes: over the cluster bus, or without a cluster
-/// in the replication stream.
+/// Publishes a message to this node's subscribers and forwards it to other nodes. Forwarding uses the cluster bus in
+/// cluster mode, and the replication stream otherwise.
 fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerResult {
     let (channel, message) = (args.bytes()?, args.bytes()?);
     if is_from_before_start(cx) {
@@ -153,11 +154,12 @@ fn is_from_before_start(cx: &Cx<'_>) -> bool {
         || cx.session.is(SessionFlags::MASTER) && cx.server.replication.is_catching_up_after_start()
 }
 
-/// Whether a message goes into the write log, where a replica also finds it after a partial resync.
+/// Whether to append a published message to the write log. A disconnected replica then still receives it after a
+/// partial resync.
 fn goes_to_replicas(cx: &Cx<'_>) -> bool {
     if cx.session.is(SessionFlags::SENTINEL) {
-        // Sentinel messages bypass a pause, but the log must not grow during one. Dropping them is safe, because
-        // Sentinels repeat them.
+        // Sentinel messages bypass a write pause, but the log must not grow while writes are paused. Leaving the
+        // messages out is safe, because Sentinels repeat them.
         return cx.server.replication.has_replicas() && !cx.batch.writes_paused;
     }
     cx.server.data.log().has_backlog()

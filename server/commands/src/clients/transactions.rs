@@ -17,7 +17,8 @@ fn multi(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Returns the error for MULTI or WATCH inside of a transaction. Redis continues the transaction, and Valkey aborts it.
+/// Returns the error for MULTI or WATCH inside a transaction. When emulating Valkey, also aborts the transaction; Redis
+/// lets it continue.
 fn refuse_in_transaction(cx: &mut Cx<'_>, of_redis: ReplyError) -> ReplyError {
     if cx.settings.identity != Identity::Valkey || cx.session.must_obey() {
         return of_redis;
@@ -48,8 +49,7 @@ fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     done
 }
 
-/// Runs the queued commands with the slots of all their keys locked. They are one transaction in the write
-/// log.
+/// Runs the queued commands with the slots of all their keys locked, and logs their writes as a single transaction.
 fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
     if multi.aborted() {
         cx.server.data.unwatch(cx.session);
@@ -58,8 +58,8 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
     if cx.exclusive.is_none() {
         if cx.keys.lock_many(multi.places(cx.session.db(), cx.session.watched())).is_err() {
             if cx.session.is(SessionFlags::MASTER) {
-                // A script holds one of the slots. The master's transaction runs again when the script has
-                // ended.
+                // A script has locked one of the slots. The master's transaction must not fail, so retry it after the
+                // script ends.
                 return Err(ReplyError::NEEDS_EXCLUSIVE);
             }
             cx.server.data.unwatch(cx.session);
@@ -81,9 +81,9 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         return Ok(());
     }
     cx.in_transaction = true;
-    // Sending large strings without copying them uses a request to the connection, and a session can have only one such
-    // request. Commands like AUTH need it too, as do writes that wait for search indexes, so a transaction with either
-    // copies its strings.
+    // A session can have only one pending request to its connection, and sending large strings without copying takes up
+    // that request. Commands like AUTH and writes that wait for search indexes also need a request, so a transaction
+    // that contains either kind copies its strings.
     let may_await_indexes = multi.flags().contains(Flags::WRITE) && cx.server.data.indexes().is_any();
     cx.transaction_takes_strings =
         !may_await_indexes && !multi.flags().intersects(Flags::NOSCRIPT | Flags::ADMIN);
@@ -92,7 +92,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
     let outer = cx.command;
     cx.timer.restart();
     for QueuedCommand { command, argv, target } in multi.queue().iter() {
-        // The user's permissions may have changed since the command was queued.
+        // Check permissions again: they may have changed since the command was queued.
         if let Err((denied, _)) =
             permissions::check_permission(cx.server, cx.session, command, argv, Context::Multi)
         {
@@ -103,7 +103,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
             continue;
         }
         if command.has(Flags::EXCLUSIVE) && cx.exclusive.is_some() {
-            // The command may lock slots by itself, for example to unblock a client.
+            // Release the slot locks: the command may take them itself, for example to unblock a client.
             cx.keys.unlock();
         }
         cx.command = command;
@@ -120,7 +120,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         }
         let reply = cx.reply.out.len().saturating_sub(start) + cx.session.string_bytes_after(start);
         if reply >= cx.settings.large_command_bytes {
-            // The request was recorded when it was queued.
+            // Check only the reply size: the request size was checked when the command was queued.
             usage::log_if_large(cx.server, cx.session, (command, argv), CommandSizes { request: 0, reply });
         }
     }
@@ -158,7 +158,7 @@ fn watch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let id = cx.session.id();
     cx.server.data.watches().register(cx.session);
     for key in args.rest() {
-        // Removes the key if it has expired. This must not count as a change later.
+        // Remove the key now if it has already expired, so that its removal does not abort the transaction later.
         cx.keys.exists(key);
         let is_new = cx.keys.watch(key, id);
         // The key may still list this client from an earlier WATCH, because `unwatch` skips slots that a script has
@@ -173,7 +173,7 @@ fn watch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn unwatch_command(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    // EXEC has already unwatched all keys before running the queued commands.
+    // There is nothing to do inside a transaction: EXEC unwatches all keys before running the queued commands.
     if !cx.in_transaction {
         cx.server.data.unwatch(cx.session);
     }

@@ -1,4 +1,4 @@
-//! The options with which commands set the expiry of a key or a field.
+//! Command options that set the expiry of a key or a field.
 
 use crate::common::prelude::*;
 use protocol::number::parse_i64;
@@ -32,7 +32,7 @@ impl ExpiryUnit {
         }
     }
 
-    /// Returns the moment from which the time is counted.
+    /// Returns the Unix time that an expiry argument is relative to: `now_ms`, or 0 for absolute units.
     pub(crate) fn base_ms(self, now_ms: i64) -> i64 {
         match self {
             ExpiryUnit::Ex | ExpiryUnit::Px => now_ms,
@@ -45,7 +45,7 @@ impl ExpiryUnit {
         time.checked_mul(self.ms())?.checked_add(self.base_ms(now_ms))
     }
 
-    /// Converts the argument of a string command, which must be positive, to an absolute time.
+    /// Converts a string command's expiry argument to a Unix time in milliseconds. The argument must be positive.
     pub(crate) fn at_ms(self, text: &[u8], cx: &Cx<'_>) -> Result<i64, ReplyError> {
         let time = parse_i64(text).ok_or(ReplyError::NOT_INTEGER)?;
         let at_ms = self.absolute_ms(time, cx.now_ms).filter(|_| time > 0);
@@ -58,7 +58,7 @@ impl ExpiryUnit {
 pub(crate) enum Expiry {
     Remove,
     Keep,
-    /// In milliseconds since the Unix epoch.
+    /// Expire at this Unix time, in milliseconds.
     At(i64),
 }
 
@@ -126,7 +126,7 @@ pub(crate) struct ExpiryConditions {
 }
 
 impl ExpiryConditions {
-    /// Parses all arguments that are left.
+    /// Parses all remaining arguments as conditions.
     pub(crate) fn parse(args: &mut Args<'_>) -> Result<ExpiryConditions, ReplyError> {
         let mut conditions = ExpiryConditions::default();
         conditions.read(args);
@@ -137,7 +137,7 @@ impl ExpiryConditions {
         Ok(conditions)
     }
 
-    /// Reads conditions up to the first other argument.
+    /// Reads conditions, stopping at the first argument that is not NX, XX, GT or LT.
     pub(crate) fn read(&mut self, args: &mut Args<'_>) {
         loop {
             if args.flag("NX") {
@@ -154,7 +154,7 @@ impl ExpiryConditions {
         }
     }
 
-    /// Fails if the conditions exclude each other.
+    /// Fails if the conditions are mutually exclusive.
     pub(crate) fn check(&self) -> HandlerResult {
         if self.nx && (self.xx || self.gt || self.lt) {
             return Err(ReplyError::fixed(
@@ -167,7 +167,7 @@ impl ExpiryConditions {
         Ok(())
     }
 
-    /// Whether the new expiry may replace the current one. No expiry counts as later than any other.
+    /// Whether the new expiry may replace the current one. For GT and LT, a missing expiry counts as an infinite TTL.
     pub(crate) fn allow(&self, current_ms: Option<i64>, at_ms: i64) -> bool {
         let refused = self.nx && current_ms.is_some()
             || self.xx && current_ms.is_none()

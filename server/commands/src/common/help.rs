@@ -1,4 +1,4 @@
-//! The reply of the HELP subcommands.
+//! Formats the replies to HELP subcommands.
 
 use crate::common::prelude::*;
 

@@ -8,7 +8,7 @@ use store::MemoryLimitAction;
 
 const NO_ROOM: ReplyError = ReplyError::of(ErrorKind::Memory, "ERR Insufficient memory to create the value");
 
-/// Smaller values are admitted like any other write.
+/// The smallest allocation that is checked. Smaller values are subject only to the usual `maxmemory` check for writes.
 const CHECKED_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(Clone, Copy)]

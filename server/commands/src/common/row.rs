@@ -52,14 +52,14 @@ groups! {
     transactions: Group::Transactions, acl!(TRANSACTION);
 }
 
-/// All indexes belong to database 0.
+/// Creates the row for a search command. These commands count as accessing database 0, which holds all search indexes.
 pub(crate) const fn search(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> CommandSpec {
     CommandSpec::new(Group::Module(Module::Search), name, arity, flags, handler)
         .acl(acl!(SEARCH))
         .databases(DatabaseSpec::First)
 }
 
-/// Begins the row of a command that has only subcommands, such as CONFIG. It is in their group, but not in
+/// Creates the row for a container command such as CONFIG. The container inherits the group of its subcommands, but not
 /// their ACL category.
 pub(crate) const fn container(
     name: &'static str,
@@ -71,7 +71,8 @@ pub(crate) const fn container(
         .complexity("Varies by subcommand.")
 }
 
-/// Never runs: a call without a subcommand fails the arity check.
+/// The placeholder handler for container commands. It never runs, because a call without a subcommand fails the arity
+/// check.
 fn without_subcommand(_: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Err(ReplyError::SYNTAX)
 }

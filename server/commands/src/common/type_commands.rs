@@ -22,11 +22,12 @@ pub(crate) trait TypeCommands: TypedValue {
         String::new()
     }
 
-    /// Returns a payload that all servers can restore, for a value that Redis 7.0 cannot hold.
+    /// If Redis 7.0 cannot represent this value, returns a substitute RESTORE payload that all servers accept.
     fn portable_payload(&self, _compress: bool) -> Option<Vec<u8>> {
         None
     }
 
-    /// Logs extra commands after a RESTORE, to recreate state that stock servers cannot read from the logged payload.
+    /// Logs extra commands after a RESTORE, to recreate state that Redis and Valkey cannot read from the logged
+    /// payload.
     fn log_restored(_: &mut Cx<'_>, _key: &[u8]) {}
 }

@@ -1,4 +1,4 @@
-//! Admission: finds a command and checks it, and decides whether it runs now, later or not at all.
+//! Admission: looks up a command, checks it, and decides whether it runs now, later or not at all.
 
 use super::checks::{self, CheckContext};
 use super::commit::shows_data;
@@ -52,7 +52,8 @@ impl ResolvedCommand {
     }
 }
 
-/// Returns the command if it must run now. Otherwise, it has been refused or queued, or must be called again.
+/// Looks up and checks a command. Returns `Continue` if it should run now, or `Break` if it was rejected, was queued,
+/// or must be retried later.
 #[inline(always)]
 pub(super) fn admit(
     executor: &Executor,
@@ -100,7 +101,8 @@ pub(super) fn admit(
                 return Break(Outcome::Compression);
             }
             Ok(is_out_of_memory) => found.is_out_of_memory = is_out_of_memory,
-            // Until FAILOVER completes, the new master would redirect the client back here.
+            // Postpone the command until FAILOVER completes. Before then, the new master would redirect the client back
+            // here.
             Err(error)
                 if error.code() == b"REDIRECT"
                     && batch.writes_paused
@@ -132,7 +134,8 @@ pub(super) fn admit(
     if batch.writes_paused
         && let Some(outcome) = pause(batch, session, &found)
     {
-        // The write pause ends slightly after REPLICAOF, and the new master's commands must not fail in between.
+        // Never reject the master's commands: the write pause ends slightly after REPLICAOF, so commands from the new
+        // master can arrive while it is still in effect.
         let can_fail = !session.is(SessionFlags::MASTER) && can_grow_log(session, &found);
         return Break(match server.data.holds().overdue().filter(|_| can_fail) {
             Some(wait) => executor.refuse(session, Some(command), &held_too_long(wait), out),
@@ -181,7 +184,7 @@ fn may_fit_after_compression(data: &store::Dataset) -> bool {
     data.keyspace().compression().is_on() && (data.is_compression_pending() || !data.exceeds_memory_limit())
 }
 
-/// The error for invalid arguments, with the command if its name is valid.
+/// A lookup or arity error, paired with the command if its name was recognized.
 type FindError = (Option<&'static Command>, ReplyError);
 
 /// Finds a command and checks its number of arguments.
@@ -213,7 +216,7 @@ fn names_one_key(argv: Argv<'_>) -> bool {
     argv.len() > 3 && argv.get(2) == b"1"
 }
 
-/// Performs all checks. Returns whether eviction could not free enough memory.
+/// Runs all pre-execution checks. Returns `Ok(true)` if they pass but eviction failed to free enough memory.
 #[inline]
 fn check(
     server: &Server,
@@ -250,8 +253,8 @@ fn check(
     verdict
 }
 
-/// Limits the number of tracked keys, when a client with client-side caching has run or queued a command. Appends the
-/// invalidation messages for this client to `out`.
+/// Enforces `tracking-table-max-keys` after a tracking client has run or queued a command. Appends this client's
+/// invalidation messages to `out`.
 #[cold]
 pub(super) fn trim_tracked(server: &Server, batch: &Batch, session: &mut Session, out: &mut Vec<u8>) {
     let tracking = server.data.tracking();
@@ -287,12 +290,12 @@ fn is_misdirected(server: &Server, batch: &Batch, session: &Session, found: &Res
         && server.replication.awaits_balancer()
 }
 
-/// Returns how a command waits for the end of a pause, if it must.
+/// Returns the outcome that defers a command during the current pause, or `None` if the command may run.
 #[cold]
 pub(super) fn pause(batch: &Batch, session: &Session, found: &ResolvedCommand) -> Option<Outcome> {
     match batch.paused {
         PauseScope::Nothing => None,
-        // As in Redis, the acknowledgements of replicas are read.
+        // AOF replay and replicas are exempt. As in Redis, replica acknowledgments are still processed during a pause.
         _ if session.is_any(SessionFlags::AOF_REPLAY | SessionFlags::REPLICA) => None,
         PauseScope::All => Some(Outcome::Postponed),
         _ if can_grow_log(session, found) => Some(Outcome::Postponed),
@@ -315,14 +318,15 @@ fn held_too_long(wait: RestartWait) -> ReplyError {
 /// Whether a command can append to the write log.
 fn can_grow_log(session: &Session, found: &ResolvedCommand) -> bool {
     const LOGGED: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
-    // The messages of Sentinels stay out of the log during a pause.
+    // Sentinel messages are not logged during a pause, so they need not wait.
     if session.is(SessionFlags::SENTINEL) && found.flags.contains(Flags::SENTINEL) {
         return false;
     }
     found.flags.intersects(LOGGED) || queue::any_has(session, found.command, LOGGED)
 }
 
-/// Whether a client's command runs a script. False while loading the AOF, when no clients have to be served.
+/// Whether a command or its transaction runs a script. Always false during AOF replay, when no other clients need to be
+/// served while the script runs.
 #[inline]
 fn runs_script(session: &Session, command: &Command) -> bool {
     (command.has(Flags::RUNS_SCRIPT) || queue::any_has(session, command, Flags::RUNS_SCRIPT))
@@ -337,7 +341,7 @@ fn calls_library_with_state(scripts: &Scripts, session: &Session, command: &Comm
     };
     match queue::run_by(session, command) {
         Some(multi) if multi.flags().contains(Flags::RUNS_FUNCTION) => {
-            // A command with exclusive access may load the library first.
+            // Assume so if a queued command needs exclusive access: it could load such a library before the call.
             multi.flags().contains(Flags::EXCLUSIVE)
                 || multi.queue().iter().any(|queued| calls(queued.command, queued.argv))
         }

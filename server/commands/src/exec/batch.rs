@@ -17,7 +17,7 @@ bitflags::bitflags! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub struct ServerConditions: u16 {
         const CLUSTER = 1 << 0;
-        /// `maxmemory` is set, or keys may be evicted for the container's limit.
+        /// `maxmemory` is set, or keys may be evicted to stay within the container's memory limit.
         const MEMORY_LIMIT = 1 << 1;
         /// The last save or AOF write has failed.
         const DISK_FAILED = 1 << 2;
@@ -35,17 +35,17 @@ bitflags::bitflags! {
     }
 }
 
-/// The state that all commands of a batch share. Most of it is read once, because changes need exclusive access.
-/// The rest is read again [when the time has changed](Batch::set_time).
+/// The server state shared by all commands in a batch. Most of it is read only once: changing it requires exclusive
+/// access, which stops the other IO threads. The rest is refreshed [when the time changes](Batch::set_time).
 #[derive(Clone)]
 pub struct Batch {
-    /// The time of the latest command.
+    /// The time of the latest command, on the clock used for key expiry.
     pub now_ms: i64,
     /// The same moment on the wall clock. Data, such as key expiry, uses `now_ms` instead, which follows the
     /// [`data_clock`].
     pub real_ms: i64,
     pub settings: Arc<Settings>,
-    /// `None` outside cluster mode.
+    /// The cluster's slot routing table, or `None` outside cluster mode.
     pub routing: Option<Arc<Routing>>,
     pub role_is_replica: bool,
     pub loading: Loading,
@@ -62,7 +62,7 @@ pub struct Batch {
     pub service: ServiceLevel,
     /// The maximum number of consecutive calls that may share one duration measurement.
     pub(super) run_calls: u32,
-    /// A snapshot is running, so locking a slot for a write can take long.
+    /// A snapshot is in progress, so locking a slot for a write can be slow.
     pub(super) has_snapshot: bool,
     /// The reply size limit for normal clients.
     pub(super) reply_limit: ReplyLimit,
@@ -123,7 +123,8 @@ impl Batch {
         batch
     }
 
-    /// Returns this batch with the current settings, for the rest of a transaction that has changed them.
+    /// Returns a copy of this batch with the current settings. Used for the rest of a transaction after it changes a
+    /// setting.
     fn with_current_settings(&self, server: &Server, now_ms: i64) -> Batch {
         let Batch { settings, run_calls, reply_limit, conditions, .. } = Batch::begin(server);
         let of_settings =
@@ -133,7 +134,7 @@ impl Batch {
         Batch { now_ms, settings, run_calls, reply_limit, conditions, access, ..self.clone() }
     }
 
-    /// Sets the time of the following commands.
+    /// Sets the current time for subsequent commands.
     #[inline]
     pub(super) fn set_time(&mut self, server: &Server, real_ms: i64) {
         if real_ms != self.real_ms {
@@ -144,7 +145,7 @@ impl Batch {
         }
     }
 
-    /// Reads the state that changes without exclusive access.
+    /// Refreshes the state that can change without exclusive access.
     fn update_conditions(&mut self, server: &Server) {
         let is_stale = !self.settings.replica_serve_stale_data && server.replication.is_link_down();
         self.conditions.set(ServerConditions::STALE, is_stale);
@@ -160,7 +161,7 @@ impl Batch {
         batch
     }
 
-    /// Whether one of these conditions holds.
+    /// Whether any of `conditions` holds.
     #[inline]
     pub fn is(&self, conditions: ServerConditions) -> bool {
         self.conditions.intersects(conditions)
@@ -176,7 +177,7 @@ impl Batch {
         self.removes_expired = [may_remove && !self.settings.import_mode, may_remove];
     }
 
-    /// Returns the rules by which a command of this session looks up keys.
+    /// Returns the key lookup rules for `command` when run by `session`.
     #[inline]
     pub fn rules(&self, session: &Session, command: &Command) -> LookupRules {
         let writes = may_write(command);
@@ -189,7 +190,7 @@ impl Batch {
         }
     }
 
-    /// Returns the rules for a write of a normal client.
+    /// Returns the key lookup rules for a normal client's write.
     #[inline]
     pub(super) fn rules_for_writes(&self) -> LookupRules {
         LookupRules {
@@ -229,8 +230,8 @@ impl Drop for ReplacementBatches {
     }
 }
 
-/// Whether a command can change keys. A transaction or script can, whatever its own flags are. PFCOUNT stores its result in
-/// the key.
+/// Whether a command can modify keys. This includes commands without the `WRITE` flag: transactions, scripts, and
+/// PFCOUNT, which caches its result in the key.
 #[inline]
 pub(super) fn may_write(command: &Command) -> bool {
     !command.has(Flags::READONLY) || command.has(Flags::MAY_REPLICATE)

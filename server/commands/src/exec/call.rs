@@ -1,4 +1,4 @@
-//! Calls the handler of a command, for a client, a transaction or a script, and records the call.
+//! Calls a command's handler on behalf of a client, transaction or script, and records the call.
 
 use super::handlers::{HandlerResult, handler_of};
 use super::{Cx, monitor, reply_limit, usage};
@@ -9,7 +9,7 @@ use stats::LogKind;
 use stats::latency::Event;
 use std::time::Instant;
 
-/// The commands that call other commands.
+/// The flags that identify commands that call other commands.
 const CALLS_OTHERS: Flags = Flags::RUNS_SCRIPT.union(Flags::RUNS_QUEUE);
 
 /// Runs the handler of a command and updates the statistics.
@@ -20,9 +20,9 @@ pub(crate) fn call(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
     call_in_run(cx, command, argv);
 }
 
-/// Like [`call`], for a command that has already been announced to the timer.
+/// Like [`call`], but the caller must already have prepared the timer for this command.
 pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
-    // Save the start time, because nested commands move the timer's mark.
+    // Save the start time, because nested commands overwrite the timer's copy.
     let began = command.spec.flags.intersects(CALLS_OTHERS).then(|| cx.timer.mark());
     let dirty_before = cx.keys.changes();
     let start = cx.reply.out.len();
@@ -72,7 +72,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     if is_monitored && !command.has(Flags::RUNS_SCRIPT) {
         monitor::show(cx, command, argv);
     }
-    // A blocked command is counted when it ends.
+    // Do not count a blocked command yet: it is counted when it completes.
     if matches!(cx.wait, Some(Wait::Keys)) {
         cx.timer.skip();
         return;
@@ -110,7 +110,7 @@ fn record_time(
         usage::note_keys(cx, command, argv, start, nanos);
     }
     let slower_than = match command.has(Flags::EXCLUSIVE) {
-        // CONFIG SET may have changed this setting.
+        // Reread the threshold: this command may be a CONFIG SET that just changed it.
         true => cx.server.settings().slowlog_slower_than_micros,
         false => cx.settings.slowlog_slower_than_micros,
     };
@@ -118,11 +118,11 @@ fn record_time(
     cx.server.stats.latency.note(cx.settings.latency_monitor_threshold_ms, event, nanos / 1000);
     if slower_than >= 0 && nanos / 1000 >= slower_than as u64 && !command.has(Flags::SKIP_SLOWLOG) {
         cx.session.count_slow(nanos / 1000);
-        // The search thread writes the slow log entry, with the search's total time.
+        // Leave the slow log entry to the search thread, which knows the search's total duration.
         if matches!(cx.wait, Some(Wait::Search)) && command.has(Flags::READONLY) {
             return;
         }
-        // In Redis, a command that a script calls has no client in the slow log.
+        // Match Redis, whose slow log omits the client for commands called from a script.
         let is_anonymous = cx.in_script && cx.settings.identity == config::Identity::Redis;
         let client = if is_anonymous { ("", "") } else { (cx.session.peer(), cx.session.name()) };
         cx.server.stats.commandlog.note(

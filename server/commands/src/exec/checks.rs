@@ -1,7 +1,9 @@
-//! The checks before a command runs, in the same order as in Redis, because clients see the first error.
+//! Pre-execution checks. They run in the same order as in Redis, because the order determines which error a client
+//! sees.
 //!
-//! Checks depend on a command's flags, never its name. Each check runs only if its trigger is present. Most commands
-//! match no trigger, and skip all checks with a single test of the combined triggers.
+//! Checks depend on a command's flags, never its name. Each check has a *trigger*: the server, session and command
+//! flags under which it can fail. Most commands match no trigger, and skip all checks with a single test of the
+//! combined triggers.
 
 use crate::exec::route::check_unnamed_keys;
 use crate::exec::writes::{self, WriteRefusal, WriteSource};
@@ -39,7 +41,7 @@ pub(crate) struct CheckContext<'a> {
 #[derive(Clone, Copy)]
 struct CheckTrigger {
     conditions: ServerConditions,
-    /// The flags in which a session differs from [`NORMAL_SESSION`].
+    /// Triggers the check if the session differs from [`NORMAL_SESSION`] in any of these flags.
     session: SessionFlags,
     command: Flags,
 }
@@ -80,7 +82,7 @@ impl CheckTrigger {
     }
 }
 
-/// Defines a function that runs a list of checks, and a constant that joins their triggers.
+/// Defines a function that runs a list of checks, and a constant that holds the union of their triggers.
 macro_rules! checks {
     (fn $run:ident, const $any:ident; $($check:ident if $trigger:expr;)*) => {
         const $any: CheckTrigger = NEVER$(.or($trigger))*;
@@ -95,7 +97,7 @@ macro_rules! checks {
     };
 }
 
-// For all commands.
+// These checks apply regardless of where a command comes from.
 checks! {
     fn check_access, const ACCESS;
     protected if command_has(Flags::PROTECTED);
@@ -138,7 +140,7 @@ pub(crate) fn can_fail(batch: &Batch, session: &Session, command: &Command) -> b
         .is_present(batch, session, command)
 }
 
-/// Whether the routing is the only check for a command, as for most commands in a cluster.
+/// Whether routing is the only check that applies. This is the common case in cluster mode.
 #[inline]
 fn is_plain(c: &CheckContext<'_>) -> bool {
     const OBEYED: CheckTrigger = session_differs_in(SessionFlags::MASTER.union(SessionFlags::AOF_REPLAY));
@@ -162,8 +164,8 @@ fn check_in_order(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     check_after_routing(c)
 }
 
-/// Runs the checks whose result can have changed while a client was blocked, except for its permissions.
-/// `exists` looks up a key, because the slots of the command are locked.
+/// Repeats the checks whose results may have changed while a client was blocked, except the ACL check. The caller holds
+/// the command's slot locks, so it supplies `exists` to look up keys.
 pub(crate) fn after_blocking(
     c: &CheckContext<'_>,
     exists: &mut dyn FnMut(&[u8]) -> bool,
@@ -240,7 +242,7 @@ fn served_here(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     }
 }
 
-/// Outside of a cluster, a replica sends a client with CLIENT CAPA REDIRECT to its master.
+/// On a non-cluster replica, redirects clients that have sent CLIENT CAPA REDIRECT to the master.
 fn not_redirected(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let needs_master =
         c.does(Flags::WRITE) || c.does(Flags::READONLY) && !c.session.is(SessionFlags::READONLY);
@@ -250,10 +252,10 @@ fn not_redirected(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     c.server.replication.master().map_or(Ok(()), |(host, port)| Err(ReplyError::redirect(&host, port)))
 }
 
-/// Evicts keys if necessary. If this does not free enough memory, commands that need more fail.
+/// Evicts keys if necessary. If memory is still over the limit, rejects commands that could increase memory usage.
 #[inline]
 fn enough_memory(c: &CheckContext<'_>) -> Result<(), ReplyError> {
-    // While a slow script runs, keys must not disappear.
+    // Skip eviction: keys must not disappear while a slow script is running.
     if c.batch.is(ServerConditions::BUSY) {
         return Ok(());
     }
@@ -267,7 +269,7 @@ fn enough_memory(c: &CheckContext<'_>) -> Result<(), ReplyError> {
         c.evicted.set(Some(Box::new(evicted)));
     }
     c.is_out_of_memory.set(out_of_memory);
-    // Queuing a command in MULTI takes memory, so it fails even without `DENYOOM`.
+    // Queuing uses memory, so inside MULTI even commands without `DENYOOM` are rejected.
     let is_queued = queue::takes(c.session, c.command);
     if out_of_memory && (is_queued || c.does(Flags::DENYOOM)) && !c.batch.role_is_replica {
         return Err(ReplyError::OOM);
@@ -275,7 +277,7 @@ fn enough_memory(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     Ok(())
 }
 
-/// PING fails like a write, so that monitoring tools notice the problem.
+/// Rejects PING after a disk failure, with the same error that writes get, so that monitoring tools notice the problem.
 fn disk_healthy(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if c.command.has(Flags::TELLS_OF_DISK) {
         return Err(WriteRefusal::DiskFailed.error(c.server, c.batch));
@@ -292,7 +294,7 @@ fn writable(c: &CheckContext<'_>) -> Result<(), ReplyError> {
         .map_err(|refusal| refusal.error(c.server, c.batch))
 }
 
-/// In RESP2, messages look like replies, so a subscribed client may send only a few commands.
+/// Restricts a subscribed RESP2 client to a few commands, because it cannot distinguish Pub/Sub messages from replies.
 #[inline]
 fn allowed_while_subscribed(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if c.session.resp() != Resp::V2 || c.command.has(Flags::WHILE_SUBSCRIBED) {
@@ -324,7 +326,7 @@ fn allowed_while_loading(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if is_refused { Err(os::identity::naming_server(ReplyError::LOADING)) } else { Ok(()) }
 }
 
-/// While a slow script runs, only a few commands of other clients are allowed.
+/// Rejects commands without `ALLOW_BUSY` while a slow script is running.
 #[inline]
 fn allowed_while_busy(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if !c.command.has(Flags::ALLOW_BUSY) {
@@ -343,8 +345,8 @@ fn allowed_for_replica_or_monitor(c: &CheckContext<'_>) -> Result<(), ReplyError
     Ok(())
 }
 
-/// Returns the flags that the checks use for a command that runs a script: those that the script declares, if
-/// any.
+/// Returns the flags to check for a script or function call: the command's own flags, adjusted by any that the script
+/// declares.
 pub(crate) fn effective_flags(scripts: &Scripts, command: &Command, argv: Argv<'_>) -> Flags {
     let flags = command.spec.flags;
     let text = argv.get(1);

@@ -28,9 +28,10 @@ pub(super) fn add_shown(
     let has_written = end.is_some() && keys.changes() > 0;
     let offset = match end {
         Some(end) if has_written => end,
-        // A Sentinel's role-change transaction must not wait for replicas that are gone.
+        // A transaction that reveals no data need not wait. In particular, a Sentinel's role-change transaction must
+        // not wait for unreachable replicas.
         _ if command.has(Flags::RUNS_QUEUE) && !keys.effects().queue_shows_data() => 0,
-        // This includes the deletion of any key that the command found expired.
+        // Wait for the latest write that the command observed, including the deletion of any key that it found expired.
         _ if shows_data(command) => keys.last_write_shown(),
         _ => 0,
     };

@@ -15,7 +15,7 @@ use threads::ExclusiveProof;
 
 /// Serves other clients while a slow script runs.
 pub trait BusyServer {
-    /// Serves clients that have sent commands. `exclusive` must be given if the script has exclusive access.
+    /// Serves clients that have sent commands. `exclusive` must be `Some` if the script has exclusive access.
     fn attend(&mut self, exclusive: Option<&mut dyn ExclusiveAccess>);
 }
 
@@ -36,36 +36,37 @@ pub(crate) struct Cx<'a> {
     pub argv: Argv<'a>,
     /// `Some` if the command has exclusive access, which means that no other IO thread is running commands.
     pub exclusive: Option<&'a mut (dyn ExclusiveAccess + 'a)>,
-    /// The client must wait. Its reply comes later.
+    /// Set by the handler if the client must wait for its reply.
     pub wait: Option<Wait>,
     /// The command runs inside EXEC or a script, so it must not block.
     pub in_transaction: bool,
-    /// No command of the running transaction conflicts with `ConnRequest::SendStrings`.
+    /// The running transaction may send strings without copying them, because none of its commands conflicts with
+    /// `ConnRequest::SendStrings`.
     pub transaction_takes_strings: bool,
-    /// The command was blocked and runs again, because one of its keys may be ready.
+    /// The command was blocked and is being retried because one of its keys may be ready.
     pub is_retry: bool,
     /// A script has called the command.
     pub in_script: bool,
-    /// The reply of TIME in a transaction or script, in microseconds.
+    /// The time that TIME reports throughout a transaction or script, in microseconds.
     pub frozen_time_us: Option<i64>,
     /// `maxmemory` is exceeded, and eviction could not free enough memory.
     pub is_out_of_memory: bool,
-    /// Measures the command, and the commands that it calls.
+    /// Times the command and any commands that it calls.
     pub timer: &'a mut Timer,
     /// Serves other clients during slow scripts. Only set for commands that run scripts.
     pub busy_server: Option<&'a mut (dyn BusyServer + 'a)>,
 }
 
 impl<'a> Cx<'a> {
-    /// Returns the proof of exclusive access. Panics unless the command has the flag `EXCLUSIVE`, or has checked
-    /// [`Cx::exclusive`].
+    /// Returns proof of exclusive access. Panics if [`Cx::exclusive`] is `None`, which cannot happen for a command with
+    /// the `EXCLUSIVE` flag.
     pub(crate) fn proof(&self) -> ExclusiveProof<'a> {
         ExclusiveProof::of(self.exclusive.as_ref().expect("the command has the flag EXCLUSIVE"))
     }
 
-    /// Ensures a point-in-time view of all slots. If other threads may be running commands, this returns an error that
-    /// reruns the command with exclusive access. In a transaction or script, the command's flags have already decided
-    /// on exclusive access.
+    /// Ensures a point-in-time view of all slots. If other threads may be running commands, returns an error that makes
+    /// the executor rerun the command with exclusive access. Always succeeds in a transaction or script, where the need
+    /// for exclusive access has already been determined from the command's flags.
     pub(crate) fn stop_other_threads(&self) -> Result<(), ReplyError> {
         let is_alone = self.exclusive.is_some() || self.server.gate.threads() == 1;
         if is_alone || !self.may_wait() { Ok(()) } else { Err(ReplyError::NEEDS_EXCLUSIVE) }
@@ -77,7 +78,7 @@ impl<'a> Cx<'a> {
         self.each_other_client(proof, |_, conn| show(ClientView::of(conn)));
     }
 
-    /// Calls `visit` with every other connection that is not being closed, and its thread.
+    /// Calls `visit` with each other connection and its thread index, skipping connections that are closing.
     pub(crate) fn each_other_client(
         &mut self,
         _: ExclusiveProof<'_>,
@@ -133,8 +134,8 @@ impl<'a> Cx<'a> {
         !self.in_transaction && self.takes_compressed_strings()
     }
 
-    /// Like [`Cx::can_send_directly`], for compressed strings. These can also be sent directly from a transaction,
-    /// because a reply's reference to one never forces a later write to make a copy.
+    /// Like [`Cx::can_send_directly`], but for compressed strings. These can be sent directly even from a transaction,
+    /// because sharing a compressed string with a reply never forces a later write to copy the string.
     pub(crate) fn takes_compressed_strings(&self) -> bool {
         const OTHERS: SessionFlags = SessionFlags::MASTER
             .union(SessionFlags::REPLICA)
@@ -147,13 +148,13 @@ impl<'a> Cx<'a> {
             && !self.session.is_any(OTHERS)
     }
 
-    /// Whether the command may block. It must not in a transaction, or if it comes from the master or the
-    /// AOF.
+    /// Whether the command may block. Commands in a transaction or script, and commands from the master or the AOF,
+    /// never block.
     pub(crate) fn may_wait(&self) -> bool {
         !self.in_transaction && !self.session.must_obey()
     }
 
-    /// Returns the full name of the command for error texts.
+    /// Returns the command's full name, for use in error messages.
     pub(crate) fn name(&self) -> &'static str {
         &self.command.full_name
     }

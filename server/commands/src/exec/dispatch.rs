@@ -65,21 +65,22 @@ pub enum Outcome {
     NeedsExclusive,
     /// The command runs a script and must be called again with a [`BusyServer`]. It has not changed anything.
     NeedsBusyServer,
-    /// The command must be called again when its connection has moved to the first thread. It has not changed anything.
+    /// The command must be called again after its connection has moved to IO thread 0. It has not changed anything.
     NeedsFirstThread,
     /// The client must wait. Its reply comes later.
     Wait(Wait),
-    /// The command must be called again when writes are not paused any more. It has not changed anything.
+    /// The command must be called again when the pause ends. It has not changed anything.
     Postponed,
-    /// The command must be called again when the node can serve. It has not changed anything.
+    /// The command must be called again when the node resumes serving requests. It has not changed anything.
     Stalled,
-    /// The command must be called again when its slot's handover completes or is aborted. It has not changed anything.
+    /// The command must be called again when the handover of its slot to another master completes or is aborted. It has
+    /// not changed anything.
     SlotHeld,
-    /// The command must be called again when another thread has cleared the indexing backlog of the index that it
-    /// searches. It has not changed anything.
+    /// The command searches an index with pending updates, and must be called again when another thread has applied
+    /// them. It has not changed anything.
     Backlog,
-    /// The command lacks memory. It must be called again when value compression has freed some, or has nothing left to
-    /// compress. It has not changed anything.
+    /// There is not enough memory. The command must be called again when value compression has freed memory or run out
+    /// of values to compress. It has not changed anything.
     Compression,
 }
 
@@ -92,7 +93,7 @@ pub struct Executor {
     /// The slots and hashes of the keys that are being prefetched.
     prefetched: Vec<(Slot, u64)>,
     pub(super) effects: Effects,
-    /// Messages to the client itself, which must follow its reply.
+    /// Push messages for the calling client, buffered so that they follow the command's reply.
     pushes: Vec<u8>,
     pub(super) timer: Timer,
     batch_began: Instant,
@@ -104,6 +105,8 @@ impl Executor {
         Executor::with_stats(server.stats.thread(), server, seed)
     }
 
+    /// Creates an executor that records its statistics in `stats`.
+    ///
     /// Requires: no other thread updates `stats`.
     pub(super) fn with_stats(stats: Arc<ThreadStats>, server: Arc<Server>, seed: u64) -> Executor {
         Executor {
@@ -129,14 +132,14 @@ impl Executor {
         self.server.scripts.tidy_thread();
     }
 
-    /// Must be called before the first command of a batch. Returns the time.
+    /// Starts timing a batch and returns its start time. Must be called before the batch's first command.
     pub fn start_batch(&mut self) -> Instant {
         self.timer.restart();
         self.batch_began = self.timer.mark();
         self.batch_began
     }
 
-    /// Must be called after the last command of a batch. Returns the time at which that command ended.
+    /// Stops timing a batch and returns the time at which its last command ended. Must be called after every batch.
     pub fn end_batch(&mut self) -> Instant {
         self.timer.end_run(&self.stats);
         self.timer.mark()
@@ -209,11 +212,11 @@ impl Executor {
         outcome
     }
 
-    /// Asserts what must be true for every command that runs.
+    /// Asserts the invariants that hold for every admitted command.
     #[inline(always)]
     fn assert_admitted(&self, batch: &Batch, session: &Session, command: &Command, is_exclusive: bool) {
         debug_assert!(is_exclusive || !command.has(Flags::EXCLUSIVE), "{} lacks access", command.full_name);
-        // AOF replay runs without an IO thread's lock, so the role can change meanwhile.
+        // AOF replay is exempt: it does not hold an IO thread's lock, so the role can change during its batch.
         debug_assert!(
             session.is(SessionFlags::AOF_REPLAY) || batch.role_is_replica == self.server.data.is_replica(),
             "the role has changed during a batch"
@@ -251,12 +254,12 @@ impl Executor {
         } else {
             (true, batch.reply_limit)
         };
-        // The log of a replica contains only its master's stream.
+        // Do not log on a replica, whose write log must contain only the master's stream.
         let logged = batch.logged && is_own && !batch.role_is_replica;
         self.effects.begin(logged);
         let is_exclusive = exclusive.is_some();
-        // Record the writer for search indexing. With exclusive access, do so even if no index exists yet, because a
-        // transaction can create the first one.
+        // Record which client is writing, for search indexing. With exclusive access, do so even if no index exists
+        // yet, because a transaction could create one.
         if is_exclusive || self.server.data.indexes().is_any() {
             self.effects.note_writer(session);
         }
@@ -391,7 +394,7 @@ fn read_clock(server: &Server, timer: &mut Timer, batch: &mut Batch) {
     }
 }
 
-/// Serves the clients that are blocked on keys which a command has made ready. Its slots are still locked.
+/// Serves clients blocked on keys that the command has made ready. The command's slots are still locked.
 #[inline]
 fn serve_ready(cx: Cx<'_>) {
     let Cx { server, batch, stats, timer, mut keys, session, exclusive, .. } = cx;
@@ -399,7 +402,7 @@ fn serve_ready(cx: Cx<'_>) {
         // Commands replayed from the AOF wake no blocked clients.
         return keys.effects().wake_only([]);
     }
-    // With exclusive access, the command may have changed settings or routing.
+    // Begin a new batch if the command had exclusive access, because it may have changed settings or routing.
     let changed = exclusive.is_some().then(|| Batch::begin(server));
     let batch = changed.as_ref().unwrap_or(batch);
     serve(ServeContext { server, batch, stats, timer }, keys);
@@ -411,7 +414,7 @@ fn serve_ready(cx: Cx<'_>) {
 fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
     let end = cx.keys.append_to_log();
     if let Some(end) = end {
-        // A transaction with exclusive access can change the role.
+        // Exclusive access is exempt, because such a transaction can promote this replica and then write.
         debug_assert!(
             !cx.batch.role_is_replica || cx.exclusive.is_some(),
             "a replica has logged a command of its own"
@@ -430,7 +433,8 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
         server.data.tracking().tell(&server.mailboxes, effects.invalidations(), cx.session, pushes);
     }
     if cx.keys.changes() > 0 {
-        // Read-only replicas are excluded: their only local change is PFCOUNT's cached count.
+        // Record that the AOF is missing this replica's local write. Skip read-only replicas, whose only local change
+        // is PFCOUNT's cached count.
         if cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.replica_read_only {
             server.disk.aof().note_unlogged_write();
         }

@@ -1,4 +1,4 @@
-//! The index commands that the search modules of Redis and Valkey write to their AOF and their replicas.
+//! Handles index commands that the Redis and Valkey search modules write to the AOF and the replication stream.
 //!
 //! **Invariant:** these commands never abort startup or break a replication link. Each is applied, or skipped with a
 //! warning. Skipping is safe because an index can be rebuilt from the keys, and the modules log any key deletions as
@@ -21,7 +21,7 @@ pub(super) fn is_index_command(name: &[u8]) -> bool {
     })
 }
 
-/// Whether a command that has failed is skipped. If so, logs a warning. `error` is `None` if the command is unknown.
+/// Returns whether to skip a failed command, and logs a warning if so. `error` is `None` if the command is unknown.
 #[cold]
 pub(super) fn skips(session: &Session, argv: Argv<'_>, error: Option<&ReplyError>) -> bool {
     if !session.must_obey() || !is_index_command(argv.name()) {

@@ -12,7 +12,7 @@ pub(crate) type Handler = fn(&mut Cx<'_>, &mut Args<'_>) -> HandlerResult;
 /// A row of a command table.
 pub(crate) type CommandSpec = Row<Handler>;
 
-/// The handlers, by [`Command::id`].
+/// The handlers, indexed by [`Command::id`].
 static HANDLERS: OnceLock<Box<[Handler]>> = OnceLock::new();
 /// The same handlers, without the audit log wrapper.
 static UNAUDITED: OnceLock<Box<[Handler]>> = OnceLock::new();

@@ -1,4 +1,4 @@
-//! Runs the commands that the source of an atomic slot migration sends.
+//! Runs the commands received from the source node of an atomic slot migration.
 
 use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use config::Settings;
@@ -18,7 +18,7 @@ pub(crate) struct Importer {
 }
 
 impl Importer {
-    /// `client` is the session of the source's connection.
+    /// Creates an importer. `client` is the session of the source node's connection.
     pub(crate) fn new(server: Arc<Server>, migrations: &Migrations, client: &Session) -> Importer {
         let session = client.for_import(clock::now_ms());
         let batch = Batch::begin(&server);

@@ -9,8 +9,8 @@ use session::Session;
 use std::sync::Arc;
 use store::{IndexSet, LiveIndex, RequiredFields};
 
-/// Delays a transaction or script that may search an index with pending changes. Otherwise, it would index that backlog
-/// under exclusive access and stall replication. Returns whether the command must wait.
+/// Delays a transaction or script that may search an index with a backlog of pending updates. If it ran immediately, it
+/// would process the backlog under exclusive access and stall replication. Returns whether the command must wait.
 ///
 /// Requires: exclusive access, so that no new backlog can form before the command runs.
 #[cold]
@@ -20,7 +20,7 @@ pub(super) fn awaits_backlog(
     command: &Command,
     argv: Argv<'_>,
 ) -> bool {
-    // In cluster mode, transactions and scripts cannot search.
+    // There is no need to wait in cluster mode, where transactions and scripts cannot search.
     if session.must_obey() || server.cluster.is_some() {
         return false;
     }

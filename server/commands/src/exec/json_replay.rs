@@ -1,8 +1,9 @@
 //! Determines [which server logged](persistence::json_writers) each JSON write in the AOF, so that it is replayed with
 //! that server's semantics.
 //!
-//! Annotations in the AOF can record the writer of the commands before them. The *tail* is the final part, whose writer
-//! is not recorded. If the tail's writer is not certain, the loader makes up to three [attempts](ReplayAttempt).
+//! That server is called the *writer*. An annotation in the AOF can identify the writer of the commands before it. The
+//! *tail* is the final part of the AOF, which no such annotation covers. If the tail's writer is uncertain, the loader
+//! makes up to three [attempts](ReplayAttempt), each under a different assumption.
 
 use command_table::Command;
 use config::Identity;
@@ -22,7 +23,7 @@ use std::io::{self, Read};
 
 #[derive(Default)]
 pub(super) struct JsonReplay {
-    /// The paths of all files, in the order of loading.
+    /// The paths of all AOF files, in load order.
     paths: Vec<String>,
     base: BaseOrigin,
     /// The first file is an AOF base in command format rather than RDB format.
@@ -43,14 +44,15 @@ pub(super) struct JsonReplay {
 #[derive(Default)]
 struct Progress {
     is_in_tail: bool,
-    /// A command has ruled out the attempt's writer.
+    /// A command has proved that this attempt assumes the wrong writer.
     is_ruled_out: bool,
-    /// The file and offset of the first command whose result depends on an unproven choice of rules.
+    /// The file and offset of the first command whose result depends on the assumed writer.
     first_ambiguous: Option<(String, u64)>,
 }
 
 impl JsonReplay {
-    /// Reads the base file's metadata, and makes this server mark its own JSON writes if necessary.
+    /// Reads the base file's metadata. If necessary, also makes this server tag the JSON writes that it logs with their
+    /// semantics.
     pub(super) fn new(server: &Server, storage: &impl Storage, files: &[PlannedFile]) -> JsonReplay {
         let settings = server.settings();
         let paths: Vec<_> = files.iter().map(|file| aof_names(&settings).path(&file.name)).collect();
@@ -60,7 +62,7 @@ impl JsonReplay {
             configured_dialect: settings.rdb_dialect.or(has_valkey_identity.then_some(Dialect::Valkey8)),
             is_configured_as_valkey: has_valkey_identity || server.config.values().loads_valkey_json,
         };
-        // The loader reports a file that cannot be read.
+        // Ignore read errors here: the loader reports them later.
         let base = paths.first().and_then(|path| {
             let mut file = storage.read(path).ok()?;
             let mut head = [0; 9];
@@ -96,7 +98,7 @@ impl JsonReplay {
         storage: &impl Storage,
         (path, offset): (&str, u64),
     ) -> io::Result<()> {
-        // The logged name can be one from `rename-command`.
+        // Identify JSON writes by `command` rather than the logged name, which `rename-command` may have changed.
         if !command.is_some_and(is_json_write) || SemanticsMark::of(argv.name()).is_some() {
             return Ok(());
         }
@@ -138,7 +140,7 @@ impl JsonReplay {
         Ok(())
     }
 
-    /// Records what the last command has shown about the writer. Fails if that ends the current attempt.
+    /// Records the last command's evidence about the writer. Returns an error if the current attempt must be abandoned.
     #[inline]
     pub(super) fn check(
         &mut self,
@@ -185,7 +187,7 @@ impl JsonReplay {
         true
     }
 
-    /// Returns a warning if a document may depend on an unproven choice of rules.
+    /// Returns a warning if a document's contents may depend on an unconfirmed guess about the writer.
     pub(super) fn warning(&self) -> Option<String> {
         let (file, offset) = self.progress.first_ambiguous.as_ref()?;
         Some(format!(

@@ -1,4 +1,4 @@
-//! Running commands.
+//! Command execution.
 //!
 //! ```text
 //!  Executor::execute ─▶ admission ─┬─▶ dispatch: lock ─▶ call ─▶ handler ─▶ write log ─▶ serve ─▶ ending

@@ -14,14 +14,14 @@ pub(crate) fn restricted_user(session: &Session) -> Option<&User> {
     session.user().filter(|_| session.is(SessionFlags::RESTRICTED)).map(|user| &**user)
 }
 
-/// A login has failed.
+/// The error for a failed login.
 pub struct WrongPassword {
     /// How long to delay the error reply.
     pub delay_ms: u64,
 }
 
-/// Returns the user with this name and password. Records the attempt in the audit log, and a failure also in the ACL
-/// log. `argv` is the command that logs in.
+/// Returns the user with this name and password. The attempt is recorded in the audit log; failures also go to the ACL
+/// log. `argv` is the authenticating command.
 pub fn check_password(
     server: &Server,
     session: &Session,
@@ -66,7 +66,7 @@ pub(crate) fn check_permission(
     check_and_log(server, session, command, argv, context)
 }
 
-/// Like [`check_permission`], for a session whose flags may be outdated.
+/// Like [`check_permission`], but does not rely on the session's `RESTRICTED` flag, which may be outdated.
 pub fn check_permission_now(
     server: &Server,
     session: &Session,
@@ -76,7 +76,8 @@ pub fn check_permission_now(
     check_and_log(server, session, command, argv, Context::Toplevel).map_err(|(_, text)| no_perm(&text))
 }
 
-/// Returns the databases for the next command of a session. In a transaction, a queued SELECT counts.
+/// Returns the selected database and the database count, for the ACL check of the session's next command. Inside MULTI,
+/// a queued SELECT is treated as already applied.
 pub(crate) fn database_scope(config: &Config, session: &Session) -> DatabaseScope {
     let queued = session.multi().and_then(|multi| multi.selected_db());
     DatabaseScope { selected: queued.unwrap_or(session.db()), count: config.settings().databases }

@@ -1,4 +1,4 @@
-//! The commands between MULTI and EXEC: queueing them, and the flags that EXEC gets from them.
+//! Queues commands between MULTI and EXEC, and exposes their combined flags for the checks on EXEC.
 
 use super::Invocation;
 use super::admission::ResolvedCommand;
@@ -6,7 +6,8 @@ use command_table::{Command, DatabaseSpec, Flags};
 use protocol::number::parse_i64;
 use session::{Multi, QueuedCommand, Session};
 
-/// A transaction with one of these commands does not know its locks in advance.
+/// Command flags that make a transaction need exclusive access, because the slots to lock cannot be determined in
+/// advance.
 const NEED_EXCLUSIVE: Flags = Flags::EXCLUSIVE
     .union(Flags::WALKS)
     .union(Flags::TWO_DATABASES)
@@ -43,13 +44,13 @@ pub(super) fn run_by<'s>(session: &'s Session, command: &Command) -> Option<&'s 
     if command.has(Flags::RUNS_QUEUE) { session.multi() } else { None }
 }
 
-/// Whether `command` is about to run a queued command that has one of these flags.
+/// Whether `command` is EXEC and any queued command has one of `flags`.
 #[inline]
 pub(super) fn any_has(session: &Session, command: &Command, flags: Flags) -> bool {
     run_by(session, command).is_some_and(|multi| multi.flags().intersects(flags))
 }
 
-/// Whether all queued commands that `command` is about to run have these flags. True if it is not EXEC.
+/// If `command` is EXEC, returns whether every queued command has all of `flags`. Returns true for any other command.
 pub(super) fn all_have(session: &Session, command: &Command, flags: Flags) -> bool {
     run_by(session, command).is_none_or(|multi| multi.common_flags().contains(flags))
 }

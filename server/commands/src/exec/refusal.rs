@@ -1,4 +1,4 @@
-//! The replies to commands that do not run.
+//! Error replies for commands that are rejected before they run.
 
 use super::{Batch, Executor, Outcome};
 use command_table::{Command, Flags};
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 const HTTP_WARNING_INTERVAL_MS: i64 = 60_000;
 
 impl Executor {
-    /// Replies with an error. A transaction that is being queued will fail.
+    /// Rejects a command with `error`. Inside MULTI, this also marks the transaction as aborted.
     #[cold]
     pub(super) fn refuse(
         &self,
@@ -29,8 +29,8 @@ impl Executor {
         Outcome::Done
     }
 
-    /// Refuses EXEC and ends the transaction. As in Redis, the error is wrapped in EXECABORT, unless it is
-    /// about routing.
+    /// Rejects EXEC and discards the transaction. As in Redis, the error is wrapped in EXECABORT unless it is a routing
+    /// error such as MOVED.
     fn refuse_exec(
         &self,
         session: &mut Session,
@@ -78,8 +78,8 @@ pub(super) fn is_http(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }
 
-/// Closes the connection of a client that sends HTTP. A web page may have made a browser send it (cross
-/// protocol scripting).
+/// Closes a connection that has sent an HTTP request. The request may be a cross-protocol scripting attack, in which a
+/// web page makes a browser connect to this port.
 #[cold]
 pub(super) fn close_http(batch: &Batch, session: &mut Session) -> Outcome {
     session.close_after_reply();

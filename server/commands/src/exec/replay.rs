@@ -27,7 +27,8 @@ use std::time::Instant;
 use store::{Position, SlotImports, StartupFiles};
 use threads::{ExclusiveProof, SoleAccess};
 
-/// Loads the dataset from the working directory. `check-config` passes a storage that leaves the files unchanged.
+/// Loads the dataset from the working directory. `check-config` passes a `Storage` implementation that leaves the files
+/// unchanged.
 pub struct Loader<'a, S> {
     server: &'a Arc<Server>,
     sole: &'a SoleAccess<'a>,
@@ -72,7 +73,8 @@ impl<'a, S: Storage> Loader<'a, S> {
             }
         };
         self.json.borrow().warning().inspect(|warning| log::warning(warning));
-        // A base in command format does not reveal its dialect, so check the RDB file.
+        // An AOF base in command format does not reveal which Redis or Valkey RDB format is in use, so detect that from
+        // the RDB file.
         self.server.disk.note_dialect_of(Path::new(&self.settings.dbfilename));
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
         let last_seal = seal.as_ref().filter(|_| is_in_last_file);
@@ -103,7 +105,8 @@ impl<'a, S: Storage> Loader<'a, S> {
         self.server.scripts.libraries.replace(self.sole, Default::default());
     }
 
-    /// Records in the AOF which rules its JSON writes were replayed with. If that choice may be wrong, preserves the files first.
+    /// Records in the AOF whether its JSON writes were replayed with Redis or Valkey semantics. If that choice may be
+    /// wrong, backs up the original files first.
     fn record_json_rules(&self, proof: ExclusiveProof<'_>, writer: &mut AofWriter<Disk>) -> io::Result<()> {
         let json = self.json.borrow();
         let Some(note) = json.note() else { return Ok(()) };
@@ -150,8 +153,8 @@ impl<'a, S: Storage> Loader<'a, S> {
         self.open_aof()
     }
 
-    /// Loads the RDB file because there is no AOF. Redis starts with an empty dataset in this case, and its next
-    /// save overwrites the RDB file.
+    /// Loads the RDB file when there is no AOF. This deliberately differs from Redis, which starts with an empty
+    /// dataset and overwrites the RDB file on its next save.
     fn load_dump_instead(&self) -> Result<StartupFiles, LoadError> {
         if !has_dump(Path::new(&self.settings.dbfilename))? {
             return Ok(StartupFiles::Missing);
@@ -232,7 +235,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         }
         log::notice("Reading RDB base file on AOF loading...");
         let mut reader = Reader::new(whole, self.server.disk.read_options());
-        // Later commands in the AOF may change the expiry of keys that look expired now.
+        // Keep keys that appear expired: later commands in the AOF may change their expiry.
         let loader = DatasetLoader::new(&self.server.disk, self.sole).keeping_expired();
         let loaded = loader
             .load(&mut reader)
@@ -245,8 +248,8 @@ impl<'a, S: Storage> Loader<'a, S> {
         Ok(seal.or(saved_at.map(|(replid, offset)| Seal::of_base(Position { replid, offset, stream_db: 0 }))))
     }
 
-    /// Runs the commands from `source`, which begins at `offset` of the file. `exclusive` must be given if the
-    /// caller has exclusive access.
+    /// Replays the commands from `input`, which is a reader and its starting offset in the file. `exclusive` must be
+    /// `Some` if the caller has exclusive access.
     fn replay(
         &self,
         path: &str,
@@ -424,7 +427,8 @@ impl<'a, S: Storage> Loader<'a, S> {
     }
 }
 
-/// Whether a command can change files or reach other processes. No server logs one, but an AOF can be edited.
+/// Whether a command can change files or contact other processes. Servers never log such commands, but an edited AOF
+/// could contain them.
 fn has_external_effects(command: &Command) -> bool {
     let is_admin =
         command.has(Flags::ADMIN) && !command.spec.flags.intersects(Flags::CHANGES_NOTHING | Flags::WRITE);
@@ -434,8 +438,8 @@ fn has_external_effects(command: &Command) -> bool {
 /// Handles a command that failed during replay. If the cause is the dataset's state, logs a warning and continues, as
 /// Redis does. Any other failure is an error.
 ///
-/// State errors can occur in an intact AOF: it lacks writes that a script excluded with `redis.set_repl`, and a
-/// writable replica's own writes can conflict with its master's.
+/// State errors can occur even in an undamaged AOF: the file lacks writes that a script excluded with `redis.set_repl`,
+/// and a writable replica's own writes can conflict with its master's.
 fn check_failure(
     failure: &CommandFailure,
     argv: Argv<'_>,
@@ -524,8 +528,8 @@ fn read_head(source: &mut impl Read, head: &mut [u8]) -> io::Result<usize> {
     Ok(len)
 }
 
-/// Whether the RDB file exists. If it cannot be read, this is an error: the server would start with an empty
-/// dataset, and its next save would overwrite the file.
+/// Returns whether the RDB file exists. An unreadable file is an error: if it were treated as missing, the server would
+/// start with an empty dataset and overwrite the file on its next save.
 pub(crate) fn has_dump(path: &Path) -> Result<bool, LoadError> {
     match File::open(path) {
         Ok(_) => Ok(true),

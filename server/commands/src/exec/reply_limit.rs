@@ -11,13 +11,13 @@ use protocol::{Reply, ReplyError};
 use session::{ClientType, ClientView, ConnRequest, Mail, SMALL_REPLIES_BYTES, Session, SessionFlags};
 use stats::ThreadStats;
 
-/// An upper bound on what one socket write accepts. This much of a reply does not count toward the client's memory
-/// limit.
+/// An upper bound on the bytes that a single socket write can accept. A reply may exceed the client's memory limit by
+/// this much, because those bytes need not stay buffered.
 const SOCKET_BYTES: u64 = 16 << 20;
 /// The maximum reply size inside a script. A larger reply would not fit in Lua's memory.
 const SCRIPT_BYTES_MAX: usize = 1 << 30;
 
-/// A session without these flags has the [`ordinary`] limit.
+/// Session flags that can change the reply limit. Sessions with none of them use the [`ordinary`] limit.
 pub(super) const SPECIAL: SessionFlags = SessionFlags::MASTER
     .union(SessionFlags::AOF_REPLAY)
     .union(SessionFlags::REPLICA)
@@ -54,7 +54,8 @@ fn of_client(session: &Session, settings: &Settings) -> ReplyLimit {
     limit(ClientType::of(session).output_limit(settings).hard_bytes, memory_bytes.unwrap_or(0))
 }
 
-/// Returns the limit for a command of a script, whose reply begins at `start`. The client does not get this reply.
+/// Returns the reply limit for a command called from a script. `start` is the reply's offset in the buffer. Client
+/// limits do not apply, because the reply goes to the script.
 #[inline]
 pub(crate) fn in_script(start: usize) -> ReplyLimit {
     ReplyLimit { bytes_max: start + SCRIPT_BYTES_MAX, has_memory_for }
@@ -94,8 +95,8 @@ fn disconnect(cx: &mut Cx<'_>) {
     cx.reply.out.clear();
     cx.session.take_request();
     cx.session.close_after_reply();
-    // `close_after_reply` is not enough: it waits for unread output, and a blocked client's command has only a copy of
-    // the session.
+    // Also kill the connection. `close_after_reply` alone would wait for the client to read pending output, and has no
+    // effect for a blocked client, whose command runs on a copy of the session.
     cx.server.mailboxes.post(cx.session.thread(), Mail::Kill { client: cx.session.id() });
 }
 

@@ -1,4 +1,4 @@
-//! Routing: decides between running a command here, a redirection and an error.
+//! Cluster routing: decides whether to run a command on this node, redirect it, or reject it.
 
 use crate::exec::checks::CheckContext;
 use cluster::{Routing, redirect_target};
@@ -21,7 +21,8 @@ pub(crate) fn check(routing: &Routing, c: &CheckContext<'_>) -> Result<(), Reply
     check_with_lookup(routing, c, None)
 }
 
-/// Like [`check`], for a command in a script. The script has locked slots, so it must look up keys itself.
+/// Like [`check`], but for callers that already hold slot locks, such as scripts. They supply `exists` to look up keys
+/// without locking again.
 pub(crate) fn check_within(
     routing: &Routing,
     c: &CheckContext<'_>,
@@ -48,8 +49,8 @@ fn check_with_lookup(
     decide(routing, c, slot, exists)
 }
 
-/// Returns the slot of all keys of the command or transaction. If no node serves the first key's slot, this
-/// error comes before CROSSSLOT.
+/// Returns the slot shared by all keys of the command or transaction. If the first key's slot is unassigned,
+/// CLUSTERDOWN takes precedence over CROSSSLOT.
 fn one_slot(routing: &Routing, c: &CheckContext<'_>) -> Result<Option<Slot>, ReplyError> {
     let mut slot = None;
     let mut crossed = false;
@@ -58,7 +59,7 @@ fn one_slot(routing: &Routing, c: &CheckContext<'_>) -> Result<Option<Slot>, Rep
     };
     each_command(c, |command, argv, target| match target {
         SlotTarget::One(slot) => add(slot),
-        // Invalid arguments contain no keys. The handler returns an error for them.
+        // Ignore key extraction errors: the handler reports invalid arguments.
         _ => {
             let _ = command.spec.each_routed(argv, |pos| add(Slot::of(argv.get(pos))));
         }
@@ -70,7 +71,7 @@ fn one_slot(routing: &Routing, c: &CheckContext<'_>) -> Result<Option<Slot>, Rep
     }
 }
 
-/// Calls `f` for the command, or for all commands of the transaction that it runs.
+/// Calls `f` for the command or, if it is EXEC, for each queued command.
 fn each_command(c: &CheckContext<'_>, mut f: impl FnMut(&Command, Argv<'_>, SlotTarget)) {
     match c.session.multi() {
         Some(multi) if c.command.has(Flags::RUNS_QUEUE) => {
@@ -102,7 +103,7 @@ fn decide(
     let reads_here =
         (c.session.is(SessionFlags::READONLY) || names_shard_channels(c)) && !c.does(Flags::WRITE);
     let is_served = routing.is_mine(slot) || reads_here && routing.is_in_my_shard(slot);
-    // A replica can also know its master's migrating and importing slots.
+    // Migration also affects reads on a replica, which may know its master's migrating and importing slots.
     let migrating_to = routing.migrating_to(slot).filter(|_| is_served);
     let is_importing = migrating_to.is_none()
         && routing.importing_from(slot).is_some()
@@ -132,7 +133,8 @@ fn decide(
     Err(redirect(c, owner, |host, port| ReplyError::moved(slot, host, port)))
 }
 
-/// While slots are being handed over, also delays commands that can change keys without naming them.
+/// Delays commands that can change keys without naming them, such as FLUSHALL, while any slot is being handed over to
+/// another master.
 pub(crate) fn check_unnamed_keys(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let mut reaches_any = false;
     each_command(c, |command, argv, _| {
@@ -143,7 +145,7 @@ pub(crate) fn check_unnamed_keys(c: &CheckContext<'_>) -> Result<(), ReplyError>
     if reaches_any { Err(HELD) } else { Ok(()) }
 }
 
-/// Whether the command, or one in the transaction that it runs, is routed by a shard channel.
+/// Whether the command (or, for EXEC, any queued command) is routed by a shard channel.
 fn names_shard_channels(c: &CheckContext<'_>) -> bool {
     let mut found = false;
     each_command(c, |command, _, _| found |= command.has(Flags::PUBSUB) && !command.spec.keys.is_empty());
@@ -164,7 +166,7 @@ fn served_when_down(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     }
 }
 
-/// Appends what this node is waiting for to `error`, if it has not served requests since startup.
+/// If this node is still waiting to serve after a restart, appends the reason to `error`.
 fn with_cause(c: &CheckContext<'_>, error: ReplyError) -> ReplyError {
     let Some(wait) = c.batch.routing.as_ref().and_then(|routing| routing.restart_wait) else { return error };
     let cause = format!(": this node {}. 'balas cluster check' shows what to do", wait.cause());
@@ -178,17 +180,19 @@ struct KeyPresence {
     present: usize,
     absent: usize,
     are_several: bool,
-    /// A key is moved or copied to another database, whose keys may be on the other node.
+    /// The command moves or copies a key to another database, where the destination key may be on the other node of the
+    /// migration.
     changes_database: bool,
 }
 
-/// Counts the keys of a command. Shard channels are not counted, because they move only together with their slot.
+/// Counts how many of a command's keys are present on this node. Shard channels are ignored, because they move only
+/// with the whole slot.
 fn count_keys(
     c: &CheckContext<'_>,
     slot: Slot,
     mut exists: Option<KeyExists<'_>>,
 ) -> Result<KeyPresence, ReplyError> {
-    // After a queued SELECT, the keys are counted by EXEC.
+    // After a queued SELECT, the keys may be in a different database, so defer the check to EXEC.
     if !c.command.has(Flags::RUNS_QUEUE)
         && c.session.multi().is_some_and(|multi| multi.selected_db().is_some())
     {
@@ -224,7 +228,7 @@ fn is_stored(c: &CheckContext<'_>, place: DbSlot, key: &[u8]) -> Result<bool, Sl
     Ok(guard.get(key).is_some_and(|entry| entry.expire_at_ms().is_none_or(|at| at > data_clock::now_ms())))
 }
 
-/// Returns the database that a command names, if it exists.
+/// Returns the database index in a command's arguments, if there is one and it is valid.
 fn other_database(c: &CheckContext<'_>, command: &Command, argv: Argv<'_>) -> Option<usize> {
     let at = (1..argv.len()).rfind(|at| command.spec.names_database(argv, *at))?;
     let number = parse_i64(argv.get(at))?;

@@ -22,7 +22,7 @@ pub(super) struct ServeContext<'a> {
     pub timer: &'a mut Timer,
 }
 
-/// Runs the commands of clients that wait for ready keys, including keys that become ready meanwhile.
+/// Retries the commands of clients blocked on ready keys, including keys that those commands make ready in turn.
 ///
 /// Requires: the effects of the previous command are in the log, and its slots are still locked.
 pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
@@ -63,7 +63,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 timer,
                 busy_server: None,
             };
-            // The previous command, or the wait for the slots, may have taken long.
+            // Refresh the time: the previous command or the wait for slot locks may have been slow.
             cx.read_clock();
             let argv = waiter.argv.as_argv();
             match check_again(&mut cx, waiter) {
@@ -111,8 +111,8 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     server.data.send_invalidations(keys.effects().invalidations());
 }
 
-/// Checks a blocked command like a new one. While it was blocked, ACL rules and settings may have changed, and
-/// its keys may have moved to another node.
+/// Repeats the pre-execution checks for a blocked command. While it was blocked, ACL rules and settings may have
+/// changed, and its keys may have moved to another node.
 fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
     let command = cx.command;
     let argv = cx.argv;
@@ -138,8 +138,8 @@ fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
     checks::after_blocking(&checked, &mut |key| cx.keys.exists(key))
 }
 
-/// Returns the first waiter from `at` on that can use the type of the key's value, with all slots of its
-/// command locked.
+/// Returns the first waiter at or after index `at` that accepts the key's current type, and locks all slots that its
+/// command needs.
 fn next(
     waiters: &Waiters,
     keys: &mut Keys<'_>,
@@ -162,7 +162,8 @@ fn next(
         if keys.lock_also(&waiter.places) {
             return Some(waiter);
         }
-        // All slots were unlocked for a moment, and other threads may have served clients. Start again.
+        // Taking the extra locks briefly released all slots, so other threads may have served waiters. Restart from the
+        // head of the queue.
         *at = 0;
     }
 }

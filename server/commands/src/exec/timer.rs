@@ -1,4 +1,4 @@
-//! The running time of commands, for INFO commandstats, SLOWLOG and LATENCY.
+//! Measures command execution time for INFO commandstats, SLOWLOG and LATENCY.
 
 use command_table::{Command, Flags};
 use config::Settings;
@@ -23,14 +23,14 @@ pub(super) fn run_calls(settings: &Settings, stats: &Stats) -> u32 {
 /// The slot to which a call's time is attributed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SlotAttribution {
-    /// The call has not been [assigned](Timer::assign) yet, or slots are not counted.
+    /// The call has not been [assigned](Timer::assign) yet, or slot statistics are disabled.
     Unknown,
     NoSlot,
     Slot(Slot),
 }
 
-/// Measures the running time of commands. Reading the clock takes about 5 % of the time of a GET, so
-/// consecutive calls of the same O(1) command are timed together. These calls are a *run*.
+/// Measures command execution time. Reading the clock costs about 5% as much as a GET, so consecutive calls to the same
+/// O(1) command are timed together. Such a group of calls is a *run*.
 ///
 /// For CLUSTER SLOT-STATS, a run's time is attributed to the slot of a randomly chosen call in the run.
 pub(crate) struct Timer {
@@ -56,7 +56,7 @@ impl Timer {
         }
     }
 
-    /// Returns the last time that was read from the clock.
+    /// Returns the most recent clock reading.
     pub(crate) fn mark(&self) -> Instant {
         self.mark
     }
@@ -68,7 +68,7 @@ impl Timer {
         self.valid_nanos = nanos;
     }
 
-    /// Must be called before a command. Ends the run of another command.
+    /// Ends the current run if it belongs to a different command. Must be called before each command.
     #[inline]
     pub(super) fn before(&mut self, command: &'static Command, stats: &ThreadStats) {
         if self.run.is_some_and(|(other, _)| other.id != command.id) {
@@ -76,8 +76,8 @@ impl Timer {
         }
     }
 
-    /// Must be called after a command. Returns the time of the whole run in nanoseconds, or `None` if the run
-    /// continues.
+    /// Adds a finished call to the current run. Must be called after each command. Returns the run's total duration in
+    /// nanoseconds if this call ends it, or `None` if it continues.
     #[inline]
     pub(super) fn after(
         &mut self,
@@ -93,8 +93,8 @@ impl Timer {
         Some(self.end_run_at(clock::monotonic(), stats))
     }
 
-    /// Must be called instead of [`Timer::after`] for a command that has called others since `began`. Returns its time
-    /// in nanoseconds, which includes theirs.
+    /// Replaces [`Timer::after`] for a command that calls other commands, such as EXEC or EVAL. Returns the nanoseconds
+    /// since `began`, including the nested calls.
     pub(super) fn after_caller(&mut self, command: &Command, began: Instant, stats: &ThreadStats) -> u64 {
         let now = clock::monotonic();
         self.end_run_at(now, stats);
@@ -115,7 +115,7 @@ impl Timer {
         self.set_owner(SlotAttribution::Slot(slot));
     }
 
-    /// As [`Timer::assign`], for a command without a slot.
+    /// Like [`Timer::assign`], but for a command without a slot.
     pub(super) fn assign_to_no_slot(&mut self) {
         self.unassigned_nanos = 0;
         // A refused or queued command adds no call to the run, so it must not overwrite the previous call's
@@ -154,7 +154,7 @@ impl Timer {
         clock::note_wait();
     }
 
-    /// Ignores the time of a command that will run again.
+    /// Discards the time spent on a command that will be retried.
     #[cold]
     pub(super) fn skip(&mut self) {
         self.restart();

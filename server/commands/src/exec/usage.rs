@@ -10,7 +10,7 @@ use session::{ConnRequest, Session, Wait, Waiter};
 use stats::LogKind;
 use stats::hotkeys::Usage;
 
-/// MULTI has no slot, so its bytes are counted with those of EXEC.
+/// The size of a MULTI request. MULTI has no slot, so these bytes are attributed to the slot of its EXEC.
 const MULTI_BYTES: usize = b"*1\r\n$5\r\nMULTI\r\n".len();
 
 /// The sizes of a request and its reply, in bytes.
@@ -50,8 +50,8 @@ impl Executor {
         outcome: &Outcome,
     ) {
         match (outcome, invocation.slot, session.last_command()) {
-            // There is no need to check that slot statistics are enabled: otherwise, this function is not called for a
-            // small command.
+            // Slot statistics must be enabled here, because this function is only called for small commands when they
+            // are.
             (Outcome::Done, Some(slot), Some(command))
                 if command.one_key_first && sizes.total() < batch.settings.large_command_bytes =>
             {
@@ -61,7 +61,7 @@ impl Executor {
         }
     }
 
-    /// As [`Executor::record`], for every command and session.
+    /// Like [`Executor::record`], but without its preconditions or fast path.
     #[inline(never)]
     pub fn record_any(
         &mut self,
@@ -72,7 +72,7 @@ impl Executor {
         outcome: &Outcome,
     ) {
         let mut sizes = sizes.with_sent_strings(session);
-        // A command that is blocked or runs again is recorded when it ends.
+        // Skip commands that are blocked or will be retried: they are recorded when they complete.
         let has_ended = matches!(outcome, Outcome::Done | Outcome::Wait(Wait::Replicas { .. }));
         let command = session.last_command().filter(|_| has_ended);
         if session.must_obey() {
@@ -124,12 +124,12 @@ impl Executor {
 /// Returns the slot of a command's first key or shard channel.
 pub(crate) fn first_slot(command: &Command, argv: Argv<'_>) -> Option<Slot> {
     let mut slot = None;
-    // Invalid arguments have no slot.
+    // Ignore key extraction errors: a command with invalid arguments has no slot.
     let _ = command.spec.each_routed(argv, |at| slot = slot.or_else(|| Some(Slot::of(argv.get(at)))));
     slot
 }
 
-/// Adds a command to the logs of large requests and replies, if it reaches their limits.
+/// Adds a command to COMMANDLOG's large-request and large-reply logs if it reaches their thresholds.
 #[cold]
 pub(crate) fn log_if_large(
     server: &Server,
@@ -137,7 +137,7 @@ pub(crate) fn log_if_large(
     command: (&'static Command, Argv<'_>),
     sizes: CommandSizes,
 ) {
-    // CONFIG SET may have changed the limits.
+    // Reread the settings: this command may be a CONFIG SET that just changed the thresholds.
     let settings = server.settings();
     let logs = [
         (LogKind::LargeRequest, sizes.request, settings.large_request_bytes),

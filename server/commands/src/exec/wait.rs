@@ -7,8 +7,8 @@ use protocol::ArgVec;
 use session::{BlockedOn, Wait, Waiter};
 use std::sync::Arc;
 
-/// Blocks the client until one of `keys` is ready. Then `argv` is run. Does nothing for a client that is
-/// blocked already.
+/// Blocks the client until one of `keys` is ready, at which point `argv` is run. On a retry, the client stays blocked
+/// and keeps its place in the queue.
 pub(crate) fn wait(
     cx: &mut Cx<'_>,
     awaits: BlockedOn,
@@ -40,8 +40,8 @@ pub(crate) fn wait(
     cx.session.block(waiter);
 }
 
-/// Whether a blocking command must join the queue although there is an element at `key`: other clients are
-/// waiting for it, and the thread that serves them has unlocked the slot for a moment.
+/// Whether a blocking command must queue behind other clients even though `key` has an element. This happens when the
+/// thread that is serving those clients briefly unlocks the slot.
 pub(crate) fn must_queue(cx: &mut Cx<'_>, awaits: BlockedOn, key: &[u8]) -> bool {
     if cx.is_retry || !cx.may_wait() {
         return false;

@@ -1,4 +1,4 @@
-//! Decides whether a client may write, for its commands, its blocked commands and its scripts.
+//! Decides whether a client may write. The checks apply to ordinary commands, retried blocking commands and scripts.
 
 use super::{Batch, ServerConditions};
 use node::Server;
@@ -35,7 +35,7 @@ impl WriteRefusal {
     }
 }
 
-/// Checks whether a client may write. The master and the AOF always may.
+/// Checks whether a client may write. Writes from the master or the AOF are always allowed.
 #[inline]
 pub(crate) fn check(
     server: &Server,
@@ -49,7 +49,7 @@ pub(crate) fn check(
     check_server(server, batch, writer)
 }
 
-/// Checks whether the server would accept a write of a client now.
+/// Checks whether the server currently accepts client writes.
 pub fn check_now(server: &Server) -> Result<(), WriteRefusal> {
     check_server(server, &Batch::begin(server), WriteSource::Command)
 }

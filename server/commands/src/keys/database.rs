@@ -18,7 +18,8 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
     if let Some(migrations) = &cx.server.migrations {
         migrations.note_flush(None);
     }
-    // Keep the indexes in cluster mode, because other shards still have keys in them.
+    // Flushing database 0 also drops the search indexes, except in cluster mode, where they still cover keys on other
+    // shards.
     if dbs.contains(&0) && cx.server.cluster.is_none() {
         cx.server.data.indexes().clear();
     }
@@ -47,7 +48,7 @@ fn flushall(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.server.disk.snapshots().cancel_save();
     cx.server.replication.all_flushed(cx.keys.changes() > 0);
     let has_saved = !cx.settings.save.is_empty() && !cx.session.must_obey() && {
-        // Without this, a restart would load the old data again.
+        // Save an empty snapshot, so that a restart does not load the flushed data.
         cx.keys.unlock();
         cx.server.disk.snapshots().save(cx.proof()).is_ok()
     };

@@ -8,7 +8,7 @@ fn absolute(time: i64, unit: ExpiryUnit, now_ms: i64, name: &str) -> Result<i64,
     let invalid = || ReplyError::invalid_expire(name);
     let ms = time.checked_mul(unit.ms()).ok_or_else(invalid)?;
     let base_ms = unit.base_ms(now_ms);
-    // A time that is too small to be represented is in the past anyway. Redis accepts it.
+    // Saturate on underflow: such a time is in the past anyway, and Redis accepts it.
     if ms > 0 { ms.checked_add(base_ms).ok_or_else(invalid) } else { Ok(ms.saturating_add(base_ms)) }
 }
 
@@ -54,8 +54,7 @@ fn pexpireat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     set_expiry(cx, args, ExpiryUnit::PxAt)
 }
 
-/// Replies with the result of `show`, which gets the expiry and the time now; -1 without an expiry, -2
-/// without a key.
+/// Replies with `show(expiry_ms, now_ms)`, with -1 if the key has no expiry, or with -2 if the key does not exist.
 fn reply_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, show: impl FnOnce(i64, i64) -> i64) -> HandlerResult {
     let now_ms = cx.now_ms;
     let shown = match cx.keys.look(args.key()?).map(Entry::expire_at_ms) {

@@ -19,8 +19,8 @@ use std::io::{self};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// MIGRATE sends expiry times at or above this value as absolute times. The target's clock may be ahead, and Redis
-/// drops a key if its clock plus the TTL overflows.
+/// MIGRATE sends expiry times at or above this value with ABSTTL. A relative TTL could overflow when added to the
+/// target's clock, which may be ahead, and Redis would then drop the key.
 const VERY_LATE_MS: i64 = i64::MAX / 2;
 
 /// The RDB dialects (the format variants of Redis and Valkey versions) to try, in order, for a value that not all
@@ -96,8 +96,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let at_ms = match ttl_ms {
         0 => None,
         ttl_ms if o.absolute => Some(ttl_ms),
-        // Saturate, because for a key with the latest possible expiry, Redis' MIGRATE sends a TTL that would overflow
-        // here.
+        // Saturate: if a key has the maximum expiry time, Redis' MIGRATE sends a TTL that would overflow here.
         ttl_ms => Some(cx.now_ms.saturating_add(ttl_ms)),
     };
     cx.keys.effects().note_copy();
@@ -107,7 +106,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         store::lazyfree::drop_entry(old);
     }
     if at_ms.is_some_and(|at_ms| is_past(cx, at_ms)) {
-        // The key has already expired, so all that remains to be done is to remove the old value.
+        // The restored key has already expired, so the only effect is to delete the old value.
         if old_type.is_some() {
             let word = store::lazyfree::deletion(cx.settings.lazyfree_server_del);
             cx.keys.effects().rewrite(cx.session.db(), &[word, key]);
@@ -146,17 +145,18 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// The connections that are kept for the next MIGRATE, for 10 seconds.
+/// Idle connections to MIGRATE targets, kept for reuse for 10 seconds.
 static CACHE: IdleConnections<(Socket, Target)> = IdleConnections::new(10_000);
 
 pub(crate) fn cached_connections() -> usize {
     CACHE.close_old()
 }
 
-/// What is known about the target of a MIGRATE.
+/// The known state of a MIGRATE target.
 struct Target {
     db: Option<i64>,
-    /// The dialect that the target is assumed to read. It has rejected the earlier entries of [`CANDIDATE_DIALECTS`].
+    /// The dialect that the target is assumed to read: the first entry of [`CANDIDATE_DIALECTS`] that it has not
+    /// rejected.
     dialect: Dialect,
     /// The dialect according to the target's INFO. It is queried only if a wrong guess could crash the target.
     reported: Option<Dialect>,
@@ -233,8 +233,8 @@ impl<'a> Migration<'a> {
         (out, usize::from(!self.auth.is_empty()) + usize::from(selects))
     }
 
-    /// Appends the RESTORE command for a key. Returns the version-specific feature that its value needs, if any, or
-    /// `None` if the key does not exist.
+    /// Appends the RESTORE command for a key. Returns `None` if the key does not exist. Otherwise, the inner option is
+    /// the version-specific feature that its value needs, if any.
     fn restore(
         &self,
         cx: &mut Cx<'_>,
@@ -277,12 +277,12 @@ fn form_for(dialect: Dialect, features: Features) -> Dialect {
     form.unwrap_or_else(|| Dialect::Redis70.or_newer(features, Fork::Redis))
 }
 
-/// Whether an error of the target says that it cannot read the payload of RESTORE.
+/// Whether an error reply means that the target cannot read the RESTORE payload.
 fn is_about_payload(error: &str) -> bool {
     error.starts_with("ERR DUMP payload version") || error.starts_with("ERR Bad data format")
 }
 
-/// What the target has replied so far.
+/// A summary of the target's replies so far.
 #[derive(Default)]
 struct Replies<'a> {
     moved: Vec<&'a [u8]>,
@@ -396,7 +396,7 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let route =
         Route { host: &host, port, is_encrypted: cx.settings.tls.cluster, timeout: migration.timeout };
     let socket = route.connect(cx.settings, &cx.server.tls, &migration.timeout).map_err(|error| {
-        // Redis connects without waiting, so it reports a refused connection as an error while writing.
+        // Match Redis, which uses a non-blocking connect and so reports a refused connection as a write error.
         ReplyError::fixed(match error.kind() {
             io::ErrorKind::ConnectionRefused => "IOERR error or timeout writing to target instance",
             _ => "IOERR error or timeout connecting to the client",
@@ -444,15 +444,15 @@ fn transfer(
     Ok(Ok(()))
 }
 
-/// Finds the keys of MIGRATE: the one at position 3, or those after KEYS. "KEYS" may also be the value of an
-/// option.
+/// Finds MIGRATE's keys: either argument 3 or the arguments after KEYS. Skips the values of AUTH and AUTH2, which could
+/// themselves be "KEYS".
 fn migrated_keys(argv: Argv<'_>, f: &mut dyn FnMut(usize, KeyFlags)) {
     let flags = KeyFlags::RW | KeyFlags::ACCESS | KeyFlags::DELETE;
     let mut at = 6;
     while at < argv.len() {
         let is = |word: &str| argv.get(at).eq_ignore_ascii_case(word.as_bytes());
         if is("keys") && !argv.get(3).is_empty() {
-            // The handler rejects a command with both a key argument and KEYS.
+            // Report no keys: the handler rejects a command with both a key argument and KEYS.
             return;
         } else if is("keys") {
             return (at + 1..argv.len()).for_each(|pos| f(pos, flags));

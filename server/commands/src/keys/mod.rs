@@ -61,8 +61,7 @@ fn type_of(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Moves a value to another key. Returns false if it is the same key, or if it exists and must not be
-/// replaced.
+/// Renames a key. Returns false if the two names are equal, or if the destination exists and `may_replace` is false.
 fn rename_key(cx: &mut Cx<'_>, args: &mut Args<'_>, may_replace: bool) -> Result<bool, ReplyError> {
     let (from, to) = (args.key()?, args.key()?);
     let new_type = cx.keys.find(from).ok_or(ReplyError::NO_SUCH_KEY)?.type_of();
@@ -114,7 +113,7 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     }
     if replaces {
-        // Only Valkey 9.2 supports REPLACE, so log UNLINK and a plain MOVE.
+        // Log UNLINK and a plain MOVE, because Redis replicas and Valkey replicas before 9.2 do not support REPLACE.
         if let Some(old) = cx.keys.in_database(to, |keys| keys.remove(key)) {
             store::lazyfree::drop_entry(old);
             cx.keys.effects().rewrite(to, &[b"UNLINK", key]);

@@ -6,7 +6,8 @@ use crate::common::type_commands::TypeCommands;
 use keyspace::access::{lfu_counter, lru_idle_ms};
 use keyspace::with_value;
 
-/// Redis shares the objects of integers below this limit, and reports the maximum reference count for them.
+/// Redis uses shared objects for non-negative integers below this limit and reports the maximum reference count for
+/// them. OBJECT REFCOUNT emulates this.
 const SHARED_INTEGERS: i64 = 10_000;
 
 fn object_encoding(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -56,7 +57,7 @@ fn object_idletime(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn object_refcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let value = cx.keys.look_quietly(args.key()?).map(Entry::value);
-    // Redis shares no objects if the eviction policy needs access data for each key.
+    // Match Redis, which does not share integers if the eviction policy needs per-key access data.
     let shares = cx.settings.maxmemory_bytes == 0 || !cx.settings.maxmemory_policy.uses_access_bits();
     match value {
         None => cx.reply.null(),

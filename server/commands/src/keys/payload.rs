@@ -27,8 +27,9 @@ pub(super) fn decode(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, R
     })
 }
 
-/// Makes a deep copy for COPY, so that `maxmemory` immediately counts the memory that it would need after a restart.
-/// Returns `None` if the entry may keep sharing its source's memory, or must because memory is short.
+/// Makes a deep copy for COPY. A shared value becomes two copies after a restart, so both should count toward
+/// `maxmemory` now. Returns `None` if the value stays shared, because a deep copy is unnecessary, does not fit in
+/// memory, or would change the encoding.
 pub(super) fn separate(cx: &Cx<'_>, key: &[u8], copy: &Entry) -> Option<Entry> {
     let shared = copy.object_arc().filter(|_| cx.settings.maxmemory_bytes > 0)?;
     // A client's COPY has already passed the normal OOM check, so it may exceed `maxmemory`.
@@ -43,7 +44,8 @@ pub(super) fn separate(cx: &Cx<'_>, key: &[u8], copy: &Entry) -> Option<Entry> {
     }
     let value = rdb::restore_unverified(&rdb::dump(copy.value(), false), &limits).ok()?;
     let entry = value.into_entry(key, copy.expire_at_ms());
-    // A copy must keep its source's encoding, but reloading converts a collection that has shrunk to the compact one.
+    // Discard the deep copy if its encoding differs from the source's. The dump and restore above can convert a
+    // collection that has shrunk to the compact encoding.
     let encoding = entry.value().object().map_or("raw", |object| object.encoding_name());
     (encoding == shared.encoding_name()).then_some(entry)
 }

@@ -1,6 +1,8 @@
-//! KEYS, SCAN and RANDOMKEY, which read keys that they do not name. They lock one slot at a time, and stop
-//! the other threads if their reply is about the whole database. In a transaction, they run with exclusive access, and
-//! first release the slots that the transaction has locked.
+//! KEYS, SCAN and RANDOMKEY, which read keys that are not among their arguments.
+//!
+//! These commands lock one slot at a time. When a reply must reflect the whole database at one point in time, they take
+//! exclusive access, which stops the other IO threads. In a transaction, they always have exclusive access, and release
+//! the transaction's slot locks first.
 
 use crate::common::prelude::*;
 use crate::common::{ScanOptions, ScanTarget, readable_patterns, reply_cursor, scan_cursor};
@@ -8,7 +10,7 @@ use keyspace::table::Item;
 use protocol::{Reply, Resp, Slot, glob};
 use std::ops::RangeInclusive;
 
-/// Returns the slot of all keys that match a pattern, if they can only be in one.
+/// Returns the only slot that can hold matching keys, if `pattern` is a literal or has a hash tag before any wildcard.
 pub(crate) fn slot_of_pattern(pattern: &[u8]) -> Option<Slot> {
     let literal = pattern.split(|b| b"*?[\\".contains(b)).next().unwrap_or_default();
     let after_brace = literal.splitn(2, |&b| b == b'{').nth(1).unwrap_or_default();
@@ -16,7 +18,7 @@ pub(crate) fn slot_of_pattern(pattern: &[u8]) -> Option<Slot> {
     (has_tag || literal.len() == pattern.len()).then(|| Slot::of(literal))
 }
 
-/// Returns the slots in which keys can match a pattern.
+/// Returns the slots that can hold keys matching `pattern`.
 fn slots_of(pattern: Option<&[u8]>) -> RangeInclusive<Slot> {
     pattern.and_then(slot_of_pattern).map_or(Slot::FIRST..=Slot::LAST, |slot| slot..=slot)
 }
@@ -69,13 +71,13 @@ struct UsageSample {
     one_in: u64,
     /// Keys of at least this size are always sampled.
     certain_bytes: u64,
-    /// `None` if the client may read all keys.
+    /// The ACL patterns of the keys that the client may read, or `None` if it may read all keys.
     readable: Option<Vec<Box<[u8]>>>,
     rng: fastrand::Rng,
 }
 
 impl UsageSample {
-    /// Longer key names are truncated.
+    /// Key names in the reply are truncated to this length.
     const NAME_BYTES_MAX: usize = 1024;
 
     fn parse(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<UsageSample, ReplyError> {
@@ -113,7 +115,7 @@ impl UsageSample {
     }
 }
 
-/// The result of one call of SCAN.
+/// The result of one SCAN call.
 pub(crate) struct FoundKeys {
     /// The next cursor, or 0 if the scan is complete.
     pub cursor: u64,
@@ -154,7 +156,7 @@ fn scan_with(
         let of_type =
             options.type_name.is_none_or(|name| name.eq_ignore_ascii_case(entry.type_of().name().as_bytes()));
         if !rules.ignores_expiry && entry.is_expired(rules.now_ms) {
-            // Valkey leaves expired keys of other types alone.
+            // When emulating Valkey, only remove expired keys that match the TYPE filter.
             if rules.removes_expired && (of_type || !is_valkey) && options.admits(entry.key()) {
                 expired_keys.push(entry.key().to_vec());
             }

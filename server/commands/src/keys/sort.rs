@@ -29,7 +29,7 @@ const NO_BY_BY_ACL: ReplyError =
 const NO_GET_BY_ACL: ReplyError =
     ReplyError::fixed("ERR GET option of SORT denied due to insufficient ACL permissions.");
 
-/// Whether the client may read all keys, because a pattern can refer to any of them.
+/// Whether the client may read all keys. BY and GET require this, because their patterns can refer to any key.
 fn can_read_all_keys(cx: &Cx<'_>, argv: Argv<'_>) -> bool {
     let scope = || crate::exec::permissions::database_scope(&cx.server.config, cx.session);
     let may = |user: &Arc<User>| user.rules().check_reading_all(cx.command, argv, scope());
@@ -57,11 +57,11 @@ fn may_leave_slot(cx: &Cx<'_>, key: &[u8], pattern: &[u8]) -> bool {
 struct Options<'a> {
     descending: bool,
     alpha: bool,
-    /// The number of elements to skip, and the maximum number to return; all if negative.
+    /// LIMIT's offset and count. A negative count selects all remaining elements.
     limit: Option<(i64, i64)>,
     store: Option<&'a [u8]>,
     by: Option<Pattern<'a>>,
-    /// BY with a pattern without `*`: the elements are not sorted.
+    /// Sorting is skipped, because the BY pattern contains no `*`.
     unsorted: bool,
     get: Vec<Pattern<'a>>,
 }
@@ -121,13 +121,14 @@ impl<'a> Options<'a> {
     }
 }
 
-/// A pattern of BY or GET, which refers to a value for each element.
+/// A BY or GET pattern, which maps each element to a value.
 enum Pattern<'a> {
     /// `#`: the element itself.
     Element,
     /// A pattern without `*`, which refers to no value.
     Nothing,
-    /// The key with the element in place of `*`. If `field` is given, the value is in this field of a hash.
+    /// The value of the key named by substituting the element for `*`. If `field` is set, the key is a hash and that
+    /// field's value is used.
     Key { before: &'a [u8], after: &'a [u8], field: Option<&'a [u8]> },
 }
 
@@ -243,8 +244,8 @@ impl PackedStrings {
     }
 }
 
-/// Returns the elements of the value at `key`. If a list or a sorted set is not to be sorted, returns only
-/// the wanted elements, in reverse order for DESC.
+/// Returns the elements of the value at `key`. If sorting is skipped for a list or sorted set, LIMIT and DESC are
+/// already applied to the result.
 fn elements(cx: &mut Cx<'_>, key: &[u8], options: &Options<'_>) -> Result<PackedStrings, ReplyError> {
     let unsorted = options.unsorted;
     let now_ms = cx.keys.hides_before_ms();
@@ -313,8 +314,8 @@ fn select_part<T>(
     items
 }
 
-/// Returns the indices of the wanted elements in numeric order. Elements with the same weight are ordered by
-/// their text.
+/// Sorts the elements by numeric weight, breaking ties by their text. Returns the indices of those ranked within
+/// `wanted`.
 fn by_number(
     cx: &mut Cx<'_>,
     texts: &PackedStrings,
@@ -342,15 +343,15 @@ fn by_number(
     Ok(sorted_texts(weights, texts, options.descending, wanted))
 }
 
-/// Converts a number that is not NaN to an integer that compares in the same way, but faster.
+/// Converts a non-NaN number to an integer with the same ordering, because integers are faster to compare.
 fn ordered_bits(number: f64) -> u64 {
     // The addition turns -0 into 0.
     let bits = (number + 0.0).to_bits();
     if number < 0.0 { !bits } else { bits | 1 << 63 }
 }
 
-/// Returns the indices of the wanted elements, ordered by their text or by the value that BY refers to. Elements whose
-/// BY value is missing come first.
+/// Sorts the elements by their text or BY value, with missing BY values first. Returns the indices of those ranked
+/// within `wanted`.
 fn by_text(
     cx: &mut Cx<'_>,
     texts: &PackedStrings,
@@ -383,7 +384,8 @@ fn by_text(
     sorted_texts(keyed, &weights, options.descending, wanted)
 }
 
-/// Returns the wanted indices, ordered by their keys and then by their texts.
+/// Sorts `(sort key, index)` pairs, breaking ties by the string at that index in `texts`. Returns the indices ranked
+/// within `wanted`.
 fn sorted_texts<K: Ord + Copy>(
     keyed: Vec<(K, usize)>,
     texts: &PackedStrings,
@@ -395,7 +397,8 @@ fn sorted_texts<K: Ord + Copy>(
         directed(order, descending).then(a.1.cmp(&b.1))
     };
     let mut sorted = select_part(keyed, wanted, compare);
-    // Sorting by the keys alone is faster, because its comparisons need no branches.
+    // Sort by the sort key alone and break ties afterward. This is faster, because the first pass uses branchless
+    // comparisons.
     sorted.sort_unstable_by_key(|item| item.0);
     if descending {
         sorted.reverse();
@@ -410,7 +413,8 @@ fn sort_generic(cx: &mut Cx<'_>, args: &mut Args<'_>, may_store: bool) -> Handle
     if options.reads_other_keys() && cx.exclusive.is_none() && !cx.in_transaction {
         return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
-    // A set must be sorted here: the order of its members may differ between master and replica.
+    // With STORE or in a script, sort a set even if BY disables sorting. The result must be deterministic, and a set's
+    // iteration order can differ between master and replica.
     if options.unsorted
         && (options.store.is_some() || cx.in_script)
         && cx.keys.peek(key).is_some_and(|e| e.type_of() == Type::Set)

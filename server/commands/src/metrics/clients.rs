@@ -55,7 +55,7 @@ metrics! {
 }
 
 impl Hotkeys {
-    /// Returns `None` before HOTKEYS START.
+    /// Returns the Hotkeys section, or `None` before HOTKEYS START.
     pub fn of(source: &Source<'_>) -> Option<Hotkeys> {
         source
             .server

@@ -93,7 +93,7 @@ impl Link {
     }
 }
 
-/// Returns counts with names such as `auth_req_sent`.
+/// Returns the cluster bus message counts by type and direction, with names such as `auth_req_sent`.
 fn messages_by_type(summary: &Summary) -> Counts {
     let ways = [("sent", &summary.sent), ("received", &summary.received)];
     let counts = ways.into_iter().flat_map(|(way, counts)| {

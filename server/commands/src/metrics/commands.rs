@@ -93,7 +93,7 @@ metrics! {
 }
 
 impl CommandCalls {
-    /// Returns the commands that were called.
+    /// Returns the statistics of each command that has been called or rejected at least once.
     pub fn all(source: &Source<'_>) -> Vec<CommandCalls> {
         let of_command = |command: &'static Command| {
             let counts @ [calls, _, rejected, failed] = source.server.stats.command(command.id);
@@ -119,7 +119,7 @@ impl Latency {
 
 impl Errors {
     pub fn all(source: &Source<'_>) -> Vec<Errors> {
-        // Different error codes can map to the same sanitized name.
+        // Sum the counts by sanitized name, because different error codes can map to the same name.
         let mut counts = BTreeMap::<String, u64>::new();
         for (code, count) in source.server.stats.errors() {
             *counts.entry(safe_name(&code)).or_default() += count;

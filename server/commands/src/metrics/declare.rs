@@ -7,8 +7,8 @@
 //!     => gauge("redis_blocked_clients");    its metric, if it has one
 //! ```
 //!
-//! A row of type `Option` may be absent. A row whose type is another group, or a `Vec` of groups, expands to the rows
-//! of those groups.
+//! Each such declaration is a *row*, and a *group* is a struct made of rows. A row of type `Option` may be absent. A
+//! row whose type is another group, or a `Vec` of groups, expands to the rows of those groups.
 
 /// Declares groups of metrics. Each group becomes a struct with a `read` function that takes the group's parameters.
 /// The statements after `with` run before the rows are evaluated.
@@ -156,7 +156,7 @@ pub(crate) const fn label(name: &'static str) -> Exposure {
 }
 
 impl Exposure {
-    /// Converts the unit for Prometheus: 1e6 turns microseconds into seconds.
+    /// Sets the divisor applied when exporting to Prometheus. For example, 1e6 converts microseconds to seconds.
     pub const fn divided_by(self, divisor: f64) -> Exposure {
         let PrometheusExposure::Metric { name, kind, .. } = self.prometheus else {
             panic!("only metrics have a unit")

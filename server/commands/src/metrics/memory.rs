@@ -149,21 +149,21 @@ pub(crate) struct Usage {
     pub used: u64,
     pub peak: u64,
     pub resident: u64,
-    /// The resident memory without the program and its libraries.
+    /// Resident memory, excluding the executable and shared libraries.
     pub allocator_resident: u64,
     pub startup: u64,
     /// Memory outside the dataset: the startup baseline, the write log, connections, the cluster bus and any snapshot.
     pub overhead: u64,
-    /// The whole write log.
+    /// Total memory used by the write log.
     pub log: u64,
-    /// The part of the write log that lagging readers need.
+    /// The part of `log` retained for readers that have fallen behind.
     pub log_for_readers: u64,
     /// The part of the write log that is kept for replicas, beyond the backlog.
     pub replicas: u64,
     /// Memory retained only for the running snapshot.
     pub snapshot: u64,
     pub clients: u64,
-    /// The links of the cluster bus.
+    /// Memory used by cluster bus links.
     pub links: u64,
 }
 
@@ -200,7 +200,7 @@ impl Usage {
         self.used - self.overhead
     }
 
-    /// Returns the dataset's percentage of the memory that was allocated since the start.
+    /// Returns the dataset's size as a percentage of the memory in use above the startup baseline.
     pub(crate) fn dataset_percent(&self) -> f64 {
         percent(self.dataset(), self.used - self.startup)
     }
@@ -217,8 +217,8 @@ impl Usage {
         self.resident as i64 - self.used as i64
     }
 
-    /// Returns the allocator's resident memory minus the allocated memory, or 0 if that is negative. It can be negative
-    /// because allocated memory is not resident until it is written.
+    /// Returns the allocator's resident memory minus the allocated memory, clamped at 0. The difference can be
+    /// negative, because allocated pages are not resident until they are written.
     pub(crate) fn allocator_fragmentation_bytes(&self) -> i64 {
         self.allocator_resident.saturating_sub(self.used) as i64
     }
@@ -240,7 +240,7 @@ fn percent(part: u64, whole: u64) -> f64 {
     part as f64 * 100.0 / whole.max(1) as f64
 }
 
-/// Returns the memory of the function libraries.
+/// Returns the memory used by function libraries, in bytes.
 pub(crate) fn functions_bytes(scripts: &Scripts) -> u64 {
     scripts.libraries.current().iter().map(|library| library.memory_bytes() as u64).sum()
 }

@@ -38,7 +38,7 @@ metrics! {
 }
 
 impl Migration {
-    /// Returns `None` outside a cluster.
+    /// Returns the Migration section, or `None` outside cluster mode.
     pub fn of(source: &Source<'_>) -> Option<Migration> {
         source.server.migrations.as_ref().map(|migrations| Migration::read(source, migrations))
     }

@@ -54,7 +54,7 @@ pub enum Reader {
     Client,
     /// A Sentinel that has sent INFO.
     Sentinel,
-    /// A client of the HTTP port. The current thread runs no commands.
+    /// An HTTP client. Its request is served on a thread that does not run commands.
     Http,
 }
 
@@ -120,7 +120,7 @@ metrics! {
 }
 
 impl Metrics {
-    /// Reads all metrics, for a client of the HTTP port.
+    /// Reads all metrics for an HTTP request.
     pub fn of(server: &Server) -> Metrics {
         let settings = server.settings();
         let loading = server.data.loading().get();

@@ -145,7 +145,7 @@ metrics! {
         let transfer = &server.stats.transfer;
         let total = transfer.total_bytes.load(Relaxed);
         let read = transfer.read_bytes.load(Relaxed);
-        // The byte count can include the start of the replication stream, which follows the snapshot.
+        // Clamp to the snapshot size: the byte count can include the start of the replication stream that follows it.
         let read = if total > 0 { read.min(total) } else { read };
     } {
         /// The size of the snapshot that the replica is receiving, or 0 if the master has not announced it.

@@ -26,7 +26,7 @@ metrics! {
 }
 
 impl Search {
-    /// Returns `None` for a node without an index.
+    /// Returns the Search section, or `None` if this node has no search indexes.
     pub fn of(source: &Source<'_>) -> Option<Search> {
         source.server.data.indexes().is_any().then(|| Search::read(source))
     }

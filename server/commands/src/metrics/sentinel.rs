@@ -90,7 +90,7 @@ metrics! {
 }
 
 impl Sentinel {
-    /// Returns `None` unless the process is a Sentinel.
+    /// Returns the Sentinel section, or `None` if this process is not a Sentinel.
     pub fn of(source: &Source<'_>) -> Option<Sentinel> {
         let sentinel = source.server.sentinel.as_ref()?;
         let pending = sentinel.pending_scripts();

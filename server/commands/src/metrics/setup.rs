@@ -29,7 +29,8 @@ metrics! {
     }
 }
 
-/// Returns a digest of the definition and the aliases of each index, in the order of their names.
+/// Returns one digest per search index, space-separated and ordered by index name. Each digest covers the index's
+/// definition and aliases.
 fn index_digests(catalog: &Catalog) -> String {
     let digest = |(name, record): (&[u8], &Record)| {
         let words = record.words.iter().map(Vec::as_slice).chain(catalog.names_for(Kind::Alias, name));

@@ -43,8 +43,8 @@ impl User {
     }
 }
 
-/// Converts a username to a string, escaping invalid UTF-8 bytes as ` xFF`. The result is unique, because usernames
-/// cannot contain spaces.
+/// Converts a username to a string, escaping each invalid UTF-8 byte as a space followed by `xNN` in hexadecimal.
+/// Usernames cannot contain spaces, so distinct names stay distinct.
 fn text_of(name: &[u8]) -> String {
     let mut text = String::new();
     for chunk in name.utf8_chunks() {

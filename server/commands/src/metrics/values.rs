@@ -6,7 +6,7 @@ use os::breaks_line;
 use serde::Serialize;
 use std::fmt::{self, Display};
 
-/// Implements [`RowValue`] for types, with an expression that converts `$this` to a [`Value`].
+/// Implements [`RowValue`] for the listed types. `$value` is an expression that converts `$this` to a [`Value`].
 macro_rules! shown {
     ($($type:ty),* => |$this:ident| $value:expr) => {$(
         impl RowValue for $type {
@@ -96,14 +96,14 @@ impl Serialize for Counts {
     }
 }
 
-/// The number of calls of a command, and their total running time.
+/// A command's call count and total execution time.
 #[derive(Clone, Copy, Default, Serialize)]
 pub struct Total {
     pub calls: u64,
     pub usec: u64,
 }
 
-/// Percentiles of the running time of a command.
+/// A command's latency percentiles.
 #[derive(Serialize)]
 pub struct Percentiles {
     /// Pairs of a percentile and its latency in microseconds.
@@ -112,7 +112,7 @@ pub struct Percentiles {
     pub total: Total,
 }
 
-/// The distribution of the running time of a command.
+/// A command's latency distribution.
 #[derive(Serialize)]
 pub struct Histogram {
     /// Cumulative buckets: an upper bound in microseconds, and the number of calls within it.

@@ -1,5 +1,6 @@
-//! EVAL after SCRIPT DEBUG YES. The script runs in a [`Sandbox`], on a thread of its own, so other clients are
-//! served while it is stopped. The client's connection waits, and is closed after the script's reply.
+//! Runs EVAL under the debugger after SCRIPT DEBUG YES. The script runs in a [`Sandbox`] on a dedicated thread, so
+//! other clients are still served while it is paused. The debugging client is blocked until the script ends, and is
+//! disconnected after the reply.
 
 use crate::common::prelude::*;
 use crate::exec::Batch;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use store::{Effects, Keys, SlotGuards};
 
-/// The maximum number of sessions at a time.
+/// The maximum number of concurrent debugging sessions.
 const SESSIONS_MAX: usize = 16;
 
 static SESSIONS: AtomicUsize = AtomicUsize::new(0);
@@ -40,7 +41,7 @@ impl Drop for DebugSessionPermit {
     }
 }
 
-/// The EVAL command that is debugged.
+/// The EVAL command being debugged.
 struct Eval {
     session: Session,
     command: &'static Command,
@@ -50,7 +51,7 @@ struct Eval {
     read_only: bool,
 }
 
-/// Starts a session. If this fails, the script does not run.
+/// Starts a debugging session. On error, the script does not run.
 pub(super) fn start(
     cx: &mut Cx<'_>,
     script: Arc<Script>,
@@ -93,7 +94,8 @@ impl Eval {
         let mut rng = fastrand::Rng::with_seed(os::random::seed());
         let mut effects = Effects::default();
         let mut out = Vec::new();
-        // This also waits for the client's IO thread to finish its batch and send the replies to earlier commands.
+        // Take exclusive access to copy the keys. This also waits for the client's IO thread to finish its batch and
+        // send the replies to earlier commands.
         let exclusive = original.gate.enter_exclusive();
         let batch = Batch::begin(original);
         let rules = batch.rules(&self.session, self.command);

@@ -23,7 +23,7 @@ pub(crate) fn keys_and_args(argv: Argv<'_>, numkeys: i64) -> Result<(Argv<'_>, A
     Ok((given.head(numkeys), given.tail(numkeys)))
 }
 
-/// Runs the script that `find` returns for the first argument: its text or its SHA1.
+/// Runs a script. `find` resolves the command's first argument, either source code or a SHA-1 digest, to the script.
 fn run_script(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
@@ -56,7 +56,8 @@ fn load(cx: &Cx<'_>, body: &[u8], retention: Retention) -> Result<Arc<Script>, R
 
 fn by_text(cx: &Cx<'_>, body: &[u8]) -> Result<Arc<Script>, ReplyError> {
     let evictable = Retention::Evictable { limit_bytes: cx.settings.script_memory_limit_bytes };
-    // Masters before Redis 7 can send EVALSHA for any script that they have sent before.
+    // Pin scripts from the master or the AOF in the cache: a master older than Redis 7 can send EVALSHA for any script
+    // that it has already sent.
     load(cx, body, if cx.session.must_obey() { Retention::Pinned } else { evictable })
 }
 

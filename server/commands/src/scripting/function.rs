@@ -45,7 +45,7 @@ fn error_reply(text: Vec<u8>) -> ReplyError {
     ReplyError::new([b"ERR ", &text[..]].concat())
 }
 
-/// The error for too many arguments of a subcommand.
+/// Returns the error for a FUNCTION subcommand with too many arguments.
 fn too_many_arguments(args: &Args<'_>) -> ReplyError {
     ReplyError::subcommand_syntax(b"FUNCTION", args.argv().get(1))
 }

@@ -1,4 +1,4 @@
-//! Runs scripts and functions, with the checks for the script itself and for each command that it calls.
+//! Runs scripts and functions, and checks that the script and each command it calls are allowed to run.
 
 use crate::exec::checks::CheckContext;
 use crate::exec::writes::{self, WriteRefusal, WriteSource};
@@ -91,7 +91,7 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyErr
         }
         Outcome::Failed(text) => return Err(error(text)),
     }
-    // The log gets the commands that the script has called, and not the script.
+    // Propagate the commands that the script called, not the script itself.
     cx.keys.effects().keep_out_of_log();
     Ok(())
 }
@@ -112,7 +112,7 @@ fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize,
 /// need.
 fn must_run_alone(cx: &Cx<'_>, task: &ScriptCall<'_>) -> bool {
     match task.reach {
-        // The user of a debugger can run any command.
+        // A client in a debugging session can run any command.
         _ if cx.session.debugger().is_some() => true,
         KeyReach::Everything => true,
         // A script can run concurrently only if it declares a key, because other clients detect a slow script through
@@ -121,8 +121,8 @@ fn must_run_alone(cx: &Cx<'_>, task: &ScriptCall<'_>) -> bool {
         KeyReach::NamedKeys if is_confined_to_slot(cx, task) => false,
         KeyReach::DeclaredKeys | KeyReach::NamedKeys => {
             let has_other_threads = cx.server.gate.threads() > 1;
-            // Count the need for exclusive access here only if there is a single thread. With several, it is counted
-            // when the access is granted.
+            // On a single thread, exclusive access is never requested, so update the counter here. With several
+            // threads, the counter is updated when access is granted.
             cx.stats.exclusive_needs.add(u64::from(!has_other_threads));
             has_other_threads
         }
@@ -175,7 +175,7 @@ fn check_may_run(cx: &Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyError> {
 
 enum Outcome {
     Done,
-    /// An error that the statistics include already.
+    /// An error that has already been counted in the error statistics.
     Counted(Vec<u8>),
     Failed(Vec<u8>),
 }
@@ -184,7 +184,7 @@ enum Outcome {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum StopReason {
     Killed,
-    /// The process ends without saving.
+    /// The server is shutting down without saving, so the script's effects are not propagated.
     Discarded,
 }
 
@@ -194,14 +194,14 @@ struct ScriptRun<'r, 'c> {
     may_write: bool,
     may_oom: bool,
     may_cross: bool,
-    /// The script has called a command that writes. Its further commands are not refused for lack of memory,
+    /// Whether the script has called a write command. Once it has, later commands are not refused for lack of memory,
     /// replicas or disk space.
     wrote: bool,
-    /// Writes are logged, unless the script changes this with redis.set_repl.
+    /// Whether writes were being propagated when the script started. `redis.set_repl` can restrict propagation further.
     is_logged: bool,
     /// The first declared key and its slot.
     first_key: Option<(&'r [u8], Slot)>,
-    /// In a cluster, the slot of all its keys.
+    /// In cluster mode, the slot that the script's keys must hash to, unless `may_cross` is set.
     slot: Option<Slot>,
     resp: Resp,
     reply_resp: Resp,
@@ -250,7 +250,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
             if self.task.sandbox.is_none() {
                 log::notice("Redis synchronous debugging eval session ended");
             }
-            // The closed connection tells the client that the session has ended.
+            // Close the connection to tell the client that the debugging session has ended.
             self.cx.session.close_after_reply();
         }
         if let Some(slow) = &self.slow {
@@ -363,7 +363,8 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
             return Ok(());
         };
         let in_slot = places.iter().all(|(_, slot)| Some(*slot) == self.slot);
-        // The declared keys were checked before the script started, but not for this command.
+        // Routing for the declared keys was checked before the script started. Skip a second check unless the result
+        // could differ for this command.
         let is_known = routing.is_settled() && (routing.state_ok || !command.has(Flags::WRITE));
         if in_slot && is_known && !command.has(Flags::PUBSUB) {
             return Ok(());
@@ -400,7 +401,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
             })
         })?;
         let mut slot = None;
-        // The handler reports invalid arguments.
+        // Ignore invalid arguments here: the command's handler reports them.
         let _ = command.spec.each_routed(argv, |pos| slot = Some(Slot::of(argv.get(pos))));
         if !self.may_cross && self.slot.is_some() && slot.is_some() && self.slot != slot {
             return Err(OTHER_SLOT);
@@ -413,7 +414,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
     fn lock_slots(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), CallResult> {
         if self.cx.exclusive.is_some() {
             if command.spec.flags.intersects(UNBOUNDED) {
-                // The command locks slots itself. Unlocking is safe under exclusive access.
+                // Release the slot locks, because the command takes its own. This is safe under exclusive access.
                 self.cx.keys.unlock();
             }
             return Ok(());
@@ -505,7 +506,8 @@ impl Host for ScriptRun<'_, '_> {
         cx.command = outer;
         cx.reply.resp = self.reply_resp;
         debug_assert!(cx.wait.is_none(), "a command waits inside a script");
-        // The interpreter counts only its own work, so the time is also checked after each command.
+        // The interpreter's periodic check does not account for time spent in commands, so also check for a slow script
+        // after each command.
         let threshold_ms = self.cx.settings.busy_reply_threshold_ms;
         let elapsed = self.cx.timer.mark().duration_since(self.started);
         if threshold_ms > 0
@@ -535,7 +537,8 @@ impl Host for ScriptRun<'_, '_> {
             return TickResult::Abort;
         }
         if let (Some(debugger), Some(_)) = (&mut self.debugger, self.task.sandbox) {
-            // No other client waits for this script, and SCRIPT KILL does not reach it.
+            // A sandboxed script blocks no other client and cannot be stopped with SCRIPT KILL, so break into the
+            // debugger if it runs too long.
             debugger.stop_if_slow(self.cx.settings.busy_reply_threshold_ms);
             if debugger.is_disconnected() {
                 self.stop_reason = Some(StopReason::Killed);

@@ -1,10 +1,10 @@
-//! The data of a script that is debugged with SCRIPT DEBUG YES.
+//! A private copy of the dataset for a script that is being debugged with SCRIPT DEBUG YES.
 //!
 //! Redis forks for this. Here, the script gets a server of its own, which has no clients, replicas or files. A key
 //! is copied there when a command of the script first needs it. Large values are shared until one side changes
 //! them.
 //!
-//! **Invariant:** the commands of the script never get the real server, and this file only reads from it.
+//! **Invariant:** the script's commands never access the real server, and this module only reads from it.
 
 use command_table::{Command, Flags};
 use keyspace::Entry;
@@ -16,7 +16,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use store::Keys;
 
-/// The maximum number of keys in a database that is copied as a whole.
+/// The size of the largest database that can be copied in full, in keys.
 const WHOLE_KEYS_MAX: usize = 100_000;
 
 pub(super) struct Sandbox {
@@ -71,7 +71,7 @@ impl Sandbox {
             return self.copy_db(copy);
         }
         let mut names = Vec::new();
-        // The handler reports invalid arguments.
+        // Ignore invalid arguments here: the command's handler reports them.
         let _ = command.spec.each_key(argv, |at, _| names.push(argv.get(at)));
         let all = 0..self.original.data.keyspace().dbs().len();
         let dbs = if command.has(Flags::TWO_DATABASES) { all } else { copy.db()..copy.db() + 1 };

@@ -7,7 +7,7 @@ use command_table::table;
 use persistence::aof::wrapped::WrappedCommand;
 use protocol::Argv;
 
-/// Emulates the wrapper script. Requires: the slot of its key is locked.
+/// Emulates the wrapper script. Requires: the slot of the script's declared key is locked.
 pub(super) fn run(cx: &mut Cx<'_>, plan: WrappedCommand) -> HandlerResult {
     let result = match (attempt(cx, plan.first.as_argv()), plan.on_success, plan.on_failure) {
         (Ok(()), Some(next), _) | (Err(_), _, Some(next)) => attempt(cx, next.as_argv()),
@@ -20,7 +20,7 @@ pub(super) fn run(cx: &mut Cx<'_>, plan: WrappedCommand) -> HandlerResult {
     result.or_else(|error| if error.kind() == ErrorKind::State { Ok(()) } else { Err(error) })
 }
 
-/// Calls a command by its original name, and drops its reply.
+/// Calls a command by its original name, regardless of `rename-command`, and discards its reply.
 fn attempt(cx: &mut Cx<'_>, argv: Argv<'_>) -> HandlerResult {
     let command =
         table().original(argv.name()).map(|command| command.subcommand(argv.get(1)).unwrap_or(command));

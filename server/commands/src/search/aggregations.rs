@@ -83,7 +83,8 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let Some(options) = query.request.cursor else {
             return reply_hybrid(searches, &query, place, out, resp);
         };
-        // As in Redis, each search gets a cursor, and nothing is fused.
+        // With WITHCURSOR, the text search and the vector search each get a cursor, and their rankings are not
+        // combined. Redis does the same.
         let pages = searches.search_both(&query, place)?;
         let mut reply = Reply::new(out, resp);
         reply.map(3);
@@ -109,7 +110,7 @@ fn cursor_query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<u64>, Repl
     let index = find(cx, args, IndexOperation::Search)?;
     let patterns = readable_patterns(cx, args);
     let request = args.u64().map_err(|_| ReplyError::fixed("Bad cursor ID"))?;
-    // The alias may point to a different index than when the cursor was opened.
+    // If the name is an alias, use the cursor's own index: the alias may have moved since the cursor was opened.
     let is_alias = args.argv().get(2) != index.definition.name();
     let index = cx.server.searches.index_of_cursor(request).filter(|_| is_alias).unwrap_or(index);
     Ok(Query { index, request, args: ArgVec::default(), patterns, deadline: deadline(cx, None) })

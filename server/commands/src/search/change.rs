@@ -14,7 +14,7 @@ use store::IndexSet;
 /// The catalog edits, and the integer to reply with (`None` replies OK).
 pub(super) type Change = Result<(Vec<Edit>, Option<usize>), ReplyError>;
 
-/// Makes a change, if the user may change the indexes that have these names or aliases.
+/// Applies the catalog change that `edit` computes, if the user may modify every index or alias in `names`.
 pub(super) fn change(
     cx: &mut Cx<'_>,
     args: &Args<'_>,

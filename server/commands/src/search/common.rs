@@ -15,7 +15,7 @@ use stats::LogKind;
 use std::sync::Arc;
 use store::{IndexAccess, LiveIndex};
 
-/// Limits `search-timeout` in a transaction or script, because all other clients wait meanwhile.
+/// The cap on `search-timeout` inside a transaction or script, where a search blocks all other clients.
 const EXCLUSIVE_TIMEOUT_MS: u64 = 500;
 
 pub(super) const NOT_IN_TRANSACTION: ReplyError = ReplyError::fixed(
@@ -47,13 +47,13 @@ pub(super) fn find(
     permissions::check(cx, args, &index.definition, purpose).map(|()| index.clone())
 }
 
-/// Reads the name of an index and all other arguments.
+/// Parses an index name and the remaining arguments into a query.
 pub(super) fn query<Q: ShardRequest>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
     let index = find(cx, args, IndexOperation::Search)?;
     query_of(cx, args, index)
 }
 
-/// Reads all remaining arguments.
+/// Parses the remaining arguments into a query on `index`.
 pub(super) fn query_of<Q: ShardRequest>(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
@@ -84,7 +84,7 @@ pub(super) fn deadline(cx: &mut Cx<'_>, timeout_ms: Option<u64>) -> Deadline {
     Deadline::of_client(cx.session, timeout_ms.unwrap_or(default_ms))
 }
 
-/// Runs a job that reads an index: on another thread, except in a transaction or script.
+/// Runs a job that reads an index. The job runs inline in a transaction or script, and on another thread otherwise.
 pub(super) fn run(
     cx: &mut Cx<'_>,
     index: &LiveIndex,
@@ -164,7 +164,7 @@ pub(super) fn merge(cx: &mut Cx<'_>, records: Catalog) {
     }
 }
 
-/// Returns false if the key does not exist.
+/// Deletes a key and propagates the deletion as UNLINK. Returns false if the key does not exist.
 pub(super) fn delete_document(cx: &mut Cx<'_>, key: &[u8]) -> bool {
     let Some(entry) = cx.keys.remove(key) else { return false };
     store::lazyfree::drop_entry(entry);

@@ -62,7 +62,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
     const UNKNOWN: SearchError = SearchError::NothingToDrop;
     let indexes = cx.server.data.indexes();
     let index = indexes.current().resolve(name).filter(|_| cx.session.db() == 0).ok_or(UNKNOWN)?.clone();
-    // Some versions of redis-py send an empty argument instead of none.
+    // Skip an empty argument, which some versions of redis-py send in place of an omitted option.
     args.flag("");
     let keeps = args.flag("_FORCEKEEPDOCS");
     args.finish().map_err(|_| ReplyError::fixed("Unknown argument"))?;
@@ -90,7 +90,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
     })
 }
 
-/// Points an alias at an index. This needs permission to change both its old and its new index.
+/// Points an alias at an index. The user needs permission to change both the old and the new target index.
 fn set_alias(cx: &mut Cx<'_>, args: &mut Args<'_>, replaces: bool) -> HandlerResult {
     let names = [args.bytes()?, args.bytes()?];
     let db = cx.session.db();

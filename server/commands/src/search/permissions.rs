@@ -10,7 +10,7 @@ use search::Definition;
 /// What a command does with an index.
 #[derive(Clone, Copy)]
 pub(super) enum IndexOperation {
-    /// Finds only keys that the client may read.
+    /// Searches the index. This needs no prefix check, because results include only keys that the client may read.
     Search,
     /// May reveal data from any key in the index.
     Inspect,
@@ -44,7 +44,7 @@ pub(super) fn check_prefixes(
     }
 }
 
-/// Whether the client may use another command on all keys of an index.
+/// Whether the client may run the command `name` on all keys of an index.
 pub(super) fn may_run(cx: &Cx<'_>, name: &str, definition: &Definition, purpose: IndexOperation) -> bool {
     let words = ArgVec::from_iter([name.as_bytes()]);
     table().original(name.as_bytes()).is_some_and(|command| {
@@ -73,8 +73,10 @@ fn denied_prefix<'p>(
         .find(|prefix| !rules.allows_prefix(&call, prefix, flags))
 }
 
-/// Checks that the user may create an index. FT.CREATE does not require `@write`, but a temporary index deletes its
-/// keys, which also reveals which of them match its FILTER. It therefore needs delete and read permissions.
+/// Checks that the user may create an index.
+///
+/// FT.CREATE does not require `@write`. However, a temporary index deletes its keys when it expires, which also reveals
+/// which keys match its FILTER. Creating a temporary index therefore requires permission to read and delete those keys.
 pub(super) fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
     if definition.idle_max_ms.is_none() {
         return check_prefixes(cx, args, definition.prefixes(), IndexOperation::Change);

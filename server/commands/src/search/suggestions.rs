@@ -18,7 +18,7 @@ use std::ops::Range;
 const EXACT_SCORE: f32 = 2_147_483_648.0;
 /// The score multiplier for a fuzzy match.
 const FUZZY_FACTOR: f32 = 0.135;
-/// A longer prefix is refused with FUZZY, whose time grows with the square of the length.
+/// The maximum prefix length with FUZZY, whose running time is quadratic in that length.
 const FUZZY_BYTES_MAX: usize = 1024;
 
 struct Suggestion<'m> {
@@ -57,7 +57,7 @@ fn head_of(text: &[u8]) -> Vec<u8> {
     [&lower_case(text.to_vec())[..], b"\0", text, b"\0"].concat()
 }
 
-/// Returns the ranks of the members with a prefix.
+/// Returns the rank range of the members that start with `prefix`.
 fn ranks_of(set: &ZSetValue, prefix: &[u8]) -> Range<usize> {
     let end =
         prefix.iter().rposition(|&byte| byte < u8::MAX).map(|at| [&prefix[..at], &[prefix[at] + 1]].concat());
@@ -72,7 +72,7 @@ fn find<'s>(set: &'s ZSetValue, text: &[u8]) -> Option<Suggestion<'s>> {
         .filter(|found| found.text == text)
 }
 
-/// Splits a text after its first character.
+/// Splits `text` after its first UTF-8 character.
 fn split_letter(text: &[u8]) -> (&[u8], &[u8]) {
     text.split_at(text.first().map_or(0, |byte| byte.leading_ones().max(1) as usize).min(text.len()))
 }
@@ -99,7 +99,7 @@ fn fuzzy_ranks(set: &ZSetValue, prefix: &[u8]) -> Vec<Range<usize>> {
     found
 }
 
-/// Returns the best suggestions in ranges that can overlap.
+/// Returns the `count` highest-scoring suggestions in `ranges`. The rank ranges may overlap.
 fn best<'s>(
     set: &'s ZSetValue,
     mut ranges: Vec<Range<usize>>,

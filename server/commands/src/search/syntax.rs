@@ -1,6 +1,7 @@
-//! The long syntaxes of the FT commands, for COMMAND DOCS and the manual. Their parsers are in the crate `search`.
+//! The longer syntax strings of the FT commands, for COMMAND DOCS and the manual. The argument parsers are in the
+//! `search` crate.
 //!
-//! The shared parts are macros, because `concat!` takes no constants.
+//! The shared fragments are macros because `concat!` does not accept constants.
 
 /// The fields of a schema.
 macro_rules! fields {
@@ -24,7 +25,7 @@ macro_rules! fields {
     };
 }
 
-/// The options of each command that runs a query.
+/// The options shared by all commands that run a query.
 macro_rules! query_options {
     () => {
         "[VERBATIM] [NOSTOPWORDS] [SLOP=slop:integer] [INORDER] [LANGUAGE=language] \
@@ -35,7 +36,7 @@ macro_rules! query_options {
     };
 }
 
-/// The steps and the cursor of an aggregation.
+/// The pipeline steps and cursor options of an aggregation.
 macro_rules! pipeline {
     () => {
         "[step(\

@@ -13,7 +13,7 @@ const FULL: ReplyError = ReplyError::fixed(
 fn synupdate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let _index = args.bytes()?;
     let group = args.bytes()?.to_vec();
-    // Synonyms are expanded at query time, so there is no scan to skip.
+    // Accept and ignore SKIPINITIALSCAN: synonyms are expanded at query time, so there is no scan to skip.
     args.flag("SKIPINITIALSCAN");
     let terms: Vec<_> = args.rest().map(|term| search::lower_case(term.to_vec())).collect();
     change_index(cx, args, move |catalog, definition| {

@@ -1,4 +1,5 @@
-//! `Source`: a set or a sorted set that a command combines with others, and the difference of such sets.
+//! `Source`, an input to a union, intersection or difference, which is either a set or a sorted set. This module also
+//! implements the difference operation.
 
 use foldhash::HashSet;
 use keyspace::listpack::Element;
@@ -54,7 +55,7 @@ impl<'k> Source<'k> {
         }
     }
 
-    /// Looks up each of the `members`, and removes those that this source has.
+    /// Removes from `members` every member that this source contains.
     fn remove_from(self, members: &mut Vec<ScoredMember<'_>>) {
         let mut kept = 0;
         for index in 0..members.len() {
@@ -96,11 +97,13 @@ impl<'k> Source<'k> {
     }
 }
 
-/// Returns the members of the first source that are in no other source, in order. `None` is a missing key.
+/// Returns the members of the first source that are in no other source, in their original order. A `None` source
+/// represents a missing key.
 ///
-/// Each other source costs time proportional to its size or to the number of remaining members, whichever is less.
+/// Subtracting a source takes time proportional to its size or to the number of remaining members, whichever is
+/// smaller.
 pub(super) fn subtract<'k>(sources: &[Option<Source<'k>>]) -> Vec<ScoredMember<'k>> {
-    /// Collecting a member of a small source takes about as long as this many lookups.
+    /// The approximate cost of inserting one member into `collected`, measured in lookups.
     const COLLECTING_COST: usize = 2;
     let Some((Some(first), others)) = sources.split_first() else { return Vec::new() };
     let mut others: Vec<_> = others.iter().flatten().copied().collect();

@@ -1,4 +1,5 @@
-//! Sets, returns, removes and logs the expiry of fields, for the commands of hashes and of sets.
+//! Per-field expiry logic shared by the hash and set commands. In this module, a *field* is either a hash field or a
+//! set member.
 
 use crate::common::expiry::{ExpiryConditions, ExpiryUnit};
 use crate::common::prelude::*;
@@ -14,7 +15,7 @@ const NO_FIELD: i64 = -2;
 /// The reply for a field without an expiry.
 const NO_EXPIRY: i64 = -1;
 
-/// A kind of change: the command in the log, and the keyspace event.
+/// The command to propagate and the keyspace event to publish for one kind of change.
 pub(super) struct Action {
     pub command: &'static [u8],
     pub event: &'static str,
@@ -23,7 +24,7 @@ pub(super) struct Action {
 /// The command names and keywords that a type uses for per-field expiry.
 pub(super) trait FieldExpiryCommands: ExpiringFields + TypeCommands {
     const FEATURE: &'static Feature;
-    /// The word before the number of fields.
+    /// The keyword that precedes the field count: FIELDS or MEMBERS.
     const KEYWORD: &'static [u8];
     const EXPIRE: Action;
     const PERSIST: Action;
@@ -37,7 +38,8 @@ pub(super) struct ExpireArgs<'a> {
     pub fields: Argv<'a>,
 }
 
-/// Whether setting this expiry removes the field immediately. The master and the AOF send an explicit deletion instead.
+/// Whether setting this expiry removes the field immediately. Always false in import mode and for commands from the
+/// master or the AOF, where deletions arrive as explicit commands.
 pub(super) fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
     at_ms <= cx.now_ms && !cx.session.must_obey() && !cx.settings.import_mode
 }
@@ -47,7 +49,7 @@ fn is_of_valkey<T: ExpiringFields>(cx: &Cx<'_>) -> bool {
     T::TYPE == Type::Hash && cx.settings.identity == Identity::Valkey
 }
 
-/// Counts changes, and publishes their event. Only the events of hashes name the fields.
+/// Counts the changes and publishes their keyspace event. The event includes the field names only for hashes.
 fn publish<'f, T: FieldExpiryCommands>(
     cx: &mut Cx<'_>,
     changes: usize,
@@ -131,7 +133,7 @@ pub(super) fn log_all_times<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8])
     }
 }
 
-/// Logs that fields have lost their expiry.
+/// Logs the removal of the fields' TTLs.
 pub(super) fn log_persist<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) {
     log::<T>(cx, &[T::PERSIST.command, key, T::KEYWORD], fields.len(), |at| fields.get(at));
 }

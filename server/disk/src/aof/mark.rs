@@ -45,8 +45,8 @@ impl SyncMark {
         }
     }
 
-    /// Empties the mark, so that the AOF is treated as truncated even after a repair. After a power failure, the damage
-    /// may lie beyond the marked length.
+    /// Empties the mark file, so that a damaged AOF is treated as truncated even after a repair. Comparing lengths is
+    /// not enough: after a power failure, the mark may be stale, and the damage may lie beyond the recorded length.
     pub fn note_damage(settings: &Settings) {
         // Ignore errors, because most nodes have no mark file.
         let _ =

@@ -1,4 +1,4 @@
-//! AOF rewrites: when they start, and how they run. Switching the AOF on and off.
+//! Schedules and runs AOF rewrites, and enables and disables the AOF.
 //!
 //! The AOF consists of a *base* file with a snapshot, and *increments* (INCR files in Redis) with the later writes.
 
@@ -18,8 +18,8 @@ use std::sync::atomic::Ordering;
 use store::Throttle;
 use threads::{ExclusiveProof, OrderedGuard};
 
-/// Maximum number of old files held open during a switch, because few file descriptors are reserved. This covers the
-/// usual manifest, base and two increments.
+/// The maximum number of old files to hold open while installing a new base. It is small because few file descriptors
+/// are reserved, but covers the usual case of a manifest, a base and two increments.
 const OPEN_FILES_MAX: usize = 4;
 
 /// The minimum delay before a failed rewrite is retried automatically.
@@ -33,7 +33,7 @@ fn backoff_ms(failures: u64) -> i64 {
     minutes.min(60) * 60_000
 }
 
-/// The result of a request for a rewrite.
+/// The outcome of a rewrite request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RewriteStatus {
     Started,
@@ -43,7 +43,7 @@ pub enum RewriteStatus {
     UnderWay,
 }
 
-/// The temporary base of a rewrite.
+/// Describes a base file that a rewrite has written but not yet installed.
 struct TemporaryBase {
     is_rdb: bool,
     checksum: AofChecksum,
@@ -51,8 +51,8 @@ struct TemporaryBase {
 }
 
 impl Aof {
-    /// Starts a rewrite unless one is running or scheduled. Set `later` if the caller has exclusive access: the rewrite
-    /// cannot start until that is released.
+    /// Starts a rewrite unless one is running or scheduled. Set `later` if the caller has exclusive access to the
+    /// dataset, because the rewrite cannot start until the caller releases it.
     pub fn ask_for_rewrite(&self, later: bool) -> RewriteStatus {
         let phase =
             if later || self.must_wait() { RewritePhase::Scheduled } else { RewritePhase::InProgress };
@@ -73,7 +73,7 @@ impl Aof {
             && self.is_open()
     }
 
-    /// Performs rewrite `number` and records its result. Runs on the `snapshot` thread.
+    /// Performs the rewrite with the ID `number` and records its result. Runs on the `snapshot` thread.
     fn run_rewrite(&self, number: u64) {
         if !self.rewrite.begin(number) {
             return;
@@ -106,7 +106,7 @@ impl Aof {
         self.rewrite.end(number);
     }
 
-    /// Tries to make room for a rewrite, if a full disk has caused `error`.
+    /// Tries to free disk space for a rewrite if `error` was caused by a full disk.
     pub(super) fn make_room_after(&self, error: &io::Error) {
         self.snapshots.make_room_after(error, SnapshotFormat::aof_base(&self.config.settings_shared()));
     }
@@ -117,8 +117,8 @@ impl Aof {
         !self.rewrite.is_running() && self.snapshots.is_busy_or_saving()
     }
 
-    /// Returns the open AOF for rewrite `number`. Fails if the AOF has been disabled since the request, even if it is
-    /// enabled again.
+    /// Returns the open AOF for rewrite `number`. Fails if the AOF was disabled after the rewrite was requested, even
+    /// if it has since been re-enabled.
     fn rewritten<'a>(&self, core: &'a mut Option<OpenAof>, number: u64) -> io::Result<&'a mut OpenAof> {
         core.as_mut()
             .filter(|_| self.rewrite.is_wanted(number))
@@ -130,12 +130,12 @@ impl Aof {
             return self.rewrite_once(number);
         }
         self.close_failed();
-        // Syncs most of the data now, so that less is left to sync while replies to writes wait.
+        // Sync most of the data up front to shorten the fsync at the file switch, which delays replies to writes.
         self.sync_concurrently(false)?;
         if !self.is_open() {
             let writer = self.open_waiting()?;
             let exclusive = self.gate.enter_exclusive();
-            // Another thread may have switched the AOF on.
+            // Check again: another thread may have enabled the AOF in the meantime.
             if !self.is_open() {
                 self.begin_waiting(exclusive.proof(), writer)?;
             }
@@ -171,7 +171,7 @@ impl Aof {
         result
     }
 
-    /// Closes a file that is in an unknown state after a failed sync. The rewrite then begins a new one.
+    /// Closes the AOF if a failed fsync left it in an unknown state, so that the rewrite starts a new file.
     fn close_failed(&self) {
         let (_idle, mut core) = self.lock_idle();
         if core.as_ref().is_some_and(|core| core.writer.is_poisoned()) {
@@ -180,7 +180,8 @@ impl Aof {
         }
     }
 
-    /// Runs a step that changes the files. It needs several syncs, and each one counts as [progress](Aof::switch_progress).
+    /// Runs `step`, which switches AOF files. A switch takes several fsyncs, so each one is reported as
+    /// [progress](Aof::switch_progress).
     fn switch_files<R>(&self, step: impl FnOnce() -> R) -> R {
         self.is_switching.store(true, Ordering::Relaxed);
         let result = step();
@@ -188,11 +189,11 @@ impl Aof {
         result
     }
 
-    /// Makes the temporary base the base of the AOF. It replaces all files before the current increment.
+    /// Installs the temporary file as the AOF's new base, replacing all files before the current increment.
     fn install_base(&self, number: u64, base: &TemporaryBase) -> io::Result<()> {
         let settings = self.config.settings_shared();
-        // Syncs are blocked during the switch, and freeing the old files' blocks is slow. Holding the files open defers
-        // that until they are closed.
+        // Hold the old files open, so that the file system does not free their blocks until after the switch. Freeing
+        // blocks is slow, and new writes cannot be synced during the switch.
         let files = std::fs::read_dir(&settings.appenddirname)?.flatten();
         let own =
             files.filter(|file| file.file_name().to_string_lossy().starts_with(&settings.appendfilename));
@@ -265,7 +266,8 @@ impl Aof {
             core.pending.clone_from(&self.select_of_stream());
             Ok((idle, locked))
         };
-        // Commands run again, but the locks keep their writes out of the old increment.
+        // Commands have resumed by the time this closure runs, but the AOF locks keep their writes out of the old
+        // increment.
         let create = |(_idle, mut locked): (_, OrderedGuard<'_, Option<OpenAof>>)| {
             let core = self.rewritten(&mut locked, number)?;
             self.switch_files(|| core.writer.rotate(None))?;
@@ -298,8 +300,8 @@ impl Aof {
         let Some(core) = locked.as_mut().filter(is_appending) else { return link() };
         core.drain(self)?;
         let linked = link()?;
-        // Cancel any running rewrite. Its base would replace the increment that ends here, although the base lacks that
-        // increment's writes.
+        // Cancel any running rewrite. On completion, it would delete the increment that is being closed here, even
+        // though the new base lacks that increment's writes.
         self.rewrite.cancel();
         self.switch_files(|| core.writer.rotate(None))?;
         self.data.log().forget_db();
@@ -308,8 +310,8 @@ impl Aof {
         Ok(linked)
     }
 
-    /// Removes the files of a failed rewrite. If the AOF has no other base and was switched off or has failed,
-    /// closes it.
+    /// Removes the temporary base of a failed rewrite. Also closes an AOF that is still waiting for its first base, if
+    /// that AOF has been disabled or has failed.
     fn discard_base(&self) {
         let settings = self.config.settings_shared();
         remove_temporary(&settings, AofNames::temporary_base);
@@ -329,7 +331,7 @@ impl Aof {
         self.closed();
     }
 
-    /// Creates the file of an AOF without a base. The next rewrite creates the base.
+    /// Opens a writer on a temporary increment, for an AOF that has no base until the next rewrite creates one.
     fn open_waiting(&self) -> io::Result<AofWriter<storage::Disk>> {
         let settings = self.config.settings_shared();
         let storage = storage::Disk::new(".");
@@ -344,16 +346,16 @@ impl Aof {
         self.start(proof, writer)
     }
 
-    /// Handles CONFIG SET appendonly yes. After an error, the AOF is off.
+    /// Handles `CONFIG SET appendonly yes`. On error, the AOF stays disabled.
     pub fn switch_on(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
         if !self.saves.aof_write_ok.swap(true, Ordering::Relaxed) {
             log::warning("AOF reopen, just ignore the last error.");
         }
-        // The `aof` thread slept while the AOF was off. That time must not count as a stall.
+        // Reset the stall timer, so that the time during which the AOF was off does not count as a stall.
         self.note_progress();
         self.write_wakeup.notify();
         self.cancel_single_rewrite();
-        // If another snapshot is running, the rewrite opens the files when it starts.
+        // Open the files now, unless another snapshot is running. In that case, the rewrite opens them when it starts.
         if !self.is_open() && !self.must_wait() {
             self.open_waiting().and_then(|writer| self.begin_waiting(proof, writer)).inspect_err(
                 |error| {
@@ -369,8 +371,8 @@ impl Aof {
         Ok(())
     }
 
-    /// Cancels a running BGREWRITEAOF that began with the AOF switched off, because it does not contain later
-    /// writes.
+    /// Cancels a running BGREWRITEAOF that began with the AOF disabled, because such a rewrite omits writes made after
+    /// its snapshot.
     fn cancel_single_rewrite(&self) {
         let _core = self.core.lock();
         if self.rewrite.is_running_wanted() && !self.is_open() {
@@ -392,7 +394,7 @@ impl Aof {
         }
     }
 
-    /// Handles CONFIG SET appendonly no, and closes the AOF before the dataset is replaced.
+    /// Closes the AOF. Called for `CONFIG SET appendonly no`, and before the dataset is replaced.
     pub fn switch_off(&self, _: ExclusiveProof<'_>) {
         let (_idle, mut core) = self.lock_idle();
         if self.is_rewriting() {

@@ -1,4 +1,4 @@
-//! The state of AOF rewrites: one can be scheduled or running.
+//! Tracks whether an AOF rewrite is scheduled or running.
 
 use parking_lot::Mutex;
 
@@ -20,19 +20,19 @@ struct State {
     /// The number of the last requested rewrite.
     last: u64,
     wanted: Option<(u64, RewritePhase)>,
-    /// The rewrite that is running, even if it was cancelled.
+    /// The number of the running rewrite, even if it has been canceled.
     running: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RewritePhase {
-    /// Another snapshot must end first.
+    /// The rewrite is waiting for another snapshot to finish.
     Scheduled,
     InProgress,
 }
 
 impl RewriteState {
-    /// Requests a rewrite. Returns its number, or `None` if another one is wanted.
+    /// Requests a rewrite and returns its number. Returns `None` if a rewrite is already scheduled or in progress.
     pub(super) fn request(&self, phase: RewritePhase) -> Option<u64> {
         let mut state = self.0.lock();
         if state.wanted.is_some() {
@@ -43,7 +43,7 @@ impl RewriteState {
         Some(state.last)
     }
 
-    /// Begins a requested rewrite. Returns false if it was cancelled.
+    /// Marks a requested rewrite as running. Returns false if it has been canceled.
     pub(super) fn begin(&self, number: u64) -> bool {
         let mut state = self.0.lock();
         let is_wanted = state.is_wanted(number);
@@ -54,7 +54,7 @@ impl RewriteState {
         is_wanted
     }
 
-    /// Ends a rewrite that has begun.
+    /// Marks the running rewrite as finished.
     pub(super) fn end(&self, number: u64) {
         let mut state = self.0.lock();
         state.running = None;
@@ -77,12 +77,12 @@ impl RewriteState {
         self.0.lock().wanted.map(|(_, phase)| phase)
     }
 
-    /// Whether a rewrite is running, even if it was cancelled.
+    /// Whether a rewrite is running, even if it has been canceled.
     pub(super) fn is_running(&self) -> bool {
         self.0.lock().running.is_some()
     }
 
-    /// Whether a rewrite is running that was not cancelled.
+    /// Whether a rewrite is running and has not been canceled.
     pub(crate) fn is_running_wanted(&self) -> bool {
         let state = self.0.lock();
         state.running.is_some_and(|number| state.is_wanted(number))

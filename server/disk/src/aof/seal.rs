@@ -30,7 +30,7 @@ pub(super) struct SealWriter {
 struct WrittenSeal {
     id_version: u64,
     offset: u64,
-    /// The size of the file after the seal.
+    /// The file size right after the seal was written.
     file_bytes: u64,
 }
 
@@ -47,10 +47,11 @@ impl SealWriter {
         self.last.map_or(0, |last| offset.saturating_sub(last.offset))
     }
 
-    /// Writes whole commands that end at `offset` of the log, with a seal if one is needed.
+    /// Writes `commands`, followed by a seal if one is needed. The buffer must end at a command boundary, and `offset`
+    /// is the replication offset of that boundary.
     ///
-    /// Requires: the commands were read from the log before this call, which reads the replication ID. The order
-    /// matters because a newer ID is valid for old offsets, but an older ID is not valid for new ones.
+    /// Requires: the commands have already been read from the write log. This function must read the replication ID
+    /// afterward, because a newer ID is valid for old offsets, but an older ID is not valid for new ones.
     pub(super) fn write(
         &mut self,
         writer: &mut AofWriter<Disk>,
@@ -76,7 +77,7 @@ impl SealWriter {
         Ok(())
     }
 
-    /// Writes the seal of an orderly shutdown.
+    /// Writes the final seal during an orderly shutdown.
     pub(crate) fn write_final(
         &mut self,
         writer: &mut AofWriter<Disk>,
@@ -92,7 +93,8 @@ impl SealWriter {
     }
 }
 
-/// Appends the checksum in hexadecimal, and the end of the line. This runs for each batch, and `write!` is slow.
+/// Appends the checksum in hexadecimal, followed by CRLF. Formats by hand, because this runs for every batch and
+/// `write!` is slow.
 fn end_line(out: &mut Vec<u8>, checksum: u32) {
     let digit = |at: usize| b"0123456789abcdef"[(checksum >> (28 - 4 * at)) as usize & 15];
     out.extend_from_slice(&std::array::from_fn::<u8, CHECKSUM_LEN, _>(digit));
@@ -106,7 +108,7 @@ pub struct Seal {
     pub is_shared: bool,
     checksum: Option<u32>,
     line: Vec<u8>,
-    /// The offset in the file after the seal.
+    /// The file offset just past the seal.
     end: u64,
     /// The replication offset after the last write command. `None` if a write follows this seal.
     quiet_from: Option<u64>,
@@ -169,9 +171,10 @@ impl Seal {
         self.quiet_from.unwrap_or(self.position.offset)..self.position.offset
     }
 
-    /// Whether the dataset is exactly at the position of this seal.
+    /// Whether the seal ends the AOF and its checksum matches, so that the loaded dataset is exactly at the seal's
+    /// replication position.
     ///
-    /// Requires: the seal is from the current increment of `writer`, which has written nothing yet.
+    /// Requires: the seal was read from the current INCR file of `writer`, and `writer` has written nothing yet.
     pub fn is_valid(&self, writer: &AofWriter<Disk>) -> bool {
         self.end == writer.size_bytes()
             && self.checksum.is_none_or(|checksum| writer.checksum().ends_with(&self.line, checksum))

@@ -21,7 +21,7 @@ use write_log::Cursor;
 
 /// The maximum size of one write by the `aof` thread.
 const CHUNK_BYTES: usize = 4 << 20;
-/// The maximum size of one write by an IO thread. It takes less than a millisecond.
+/// The maximum size of one write by an IO thread, chosen so that the write takes less than a millisecond.
 const SMALL_BYTES: usize = 256 << 10;
 /// Buffer space reserved for the seal that follows a write.
 const SEAL_BYTES: usize = 128;
@@ -29,20 +29,20 @@ const SEAL_BYTES: usize = 128;
 const SLOW_WRITE: Duration = Duration::from_millis(10);
 const AVOID_FILE: Duration = Duration::from_secs(1);
 
-/// How long the `aof` thread may sleep while `appendonly` is on. Background threads append to the log without waking
-/// it.
+/// How long the `aof` thread may sleep while `appendonly` is on. It has to poll, because background threads append to
+/// the log without waking it.
 const IDLE: Duration = Duration::from_millis(100);
-/// The pause between writes while the file is being synced and replies do not wait.
+/// The pause between writes during an fsync that replies do not wait for.
 const PACE: Duration = Duration::from_millis(1);
-/// The delay after a failed write.
+/// The delay before retrying a failed write.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// How long an IO thread may pause during a sync to let requests accumulate. Roughly one sync on a fast disk.
 const SYNC_PAUSE: Duration = Duration::from_micros(250);
 /// The minimum interval between the starts of two syncs with `appendfsync everysec`.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// How long replies may be sent before their writes reach a file that is being synced. Redis postpones its AOF writes
-/// for the same time.
+/// The maximum *slack*: how long, during an fsync, replies may be sent before their writes reach the file. Redis
+/// postpones its AOF writes for up to the same duration.
 const MAX_SLACK: Duration = Duration::from_secs(2);
 /// The limits under `aof-strict-everysec`: the maximum age of an unsynced write, and the number of bytes that may be
 /// acknowledged before they reach the file.
@@ -52,7 +52,7 @@ const STRICT_SLACK_BYTES: u64 = 1 << 20;
 const WRITE_FAILED: &str = "Error writing to the AOF file";
 const SYNC_FAILED: &str = "Fail to fsync the AOF file";
 
-/// The file that is being written, and the position in the log.
+/// The open AOF and its read position in the write log.
 pub(super) struct OpenAof {
     pub(super) writer: AofWriter<storage::Disk>,
     pub(super) sealer: SealWriter,
@@ -61,9 +61,9 @@ pub(super) struct OpenAof {
     pub(super) pending: Vec<u8>,
     /// Memory accounting for `pending`. As in Redis, this buffer does not count toward `maxmemory`.
     pending_memory: MemoryCharge,
-    /// Whether `pending` ends at the end of a command.
+    /// Whether `pending` ends at a command boundary.
     is_pending_whole: bool,
-    /// Whether the file ends at the end of a command.
+    /// Whether the file ends at a command boundary.
     is_whole: bool,
     /// The time of the last timestamp annotation, in seconds.
     noted_s: i64,
@@ -76,16 +76,17 @@ pub(super) struct OpenAof {
     unsynced_since: Option<Instant>,
     /// The time of the oldest write that the running sync covers.
     syncing_since: Option<Instant>,
-    /// Whether the running sync is a periodic `everysec` sync. Only then does Redis acknowledge writes that are not yet
-    /// in the file.
+    /// Whether the running sync allows writes to be acknowledged before they reach the file. As in Redis, only a
+    /// periodic `everysec` sync does.
     has_slack: bool,
-    /// The time of the first write during the running sync that has not been reported as delayed.
+    /// The time of the first write during the running sync. Reset each time the sync is reported as delayed.
     delayed_since: Option<Instant>,
-    /// IO threads do not write until this time, because a write was slow.
+    /// After a slow write, IO threads leave all writes to the `aof` thread until this time.
     slow_until: Option<Instant>,
-    /// This file replaces one that has failed. Until it has a base, writes fail and replies wait.
+    /// Set if this AOF replaces one that failed. Until it has a base file, new writes are rejected and held replies
+    /// keep waiting.
     pub(super) replaces_failed: bool,
-    /// A rewrite is replacing the older files. This one can be written meanwhile, but not synced.
+    /// Set while a rewrite is installing a new base file. The current file can still be written, but not synced.
     pub(super) gets_new_base: bool,
 }
 
@@ -96,7 +97,7 @@ enum WriteStepResult {
     Done,
     /// The log has more data.
     More,
-    /// The file is being synced, and this thread must write instead of the IO threads.
+    /// An fsync is running, so the `aof` thread must write on behalf of the IO threads.
     Busy,
     Failed,
 }
@@ -113,7 +114,7 @@ impl Aof {
         select
     }
 
-    /// Starts writing the log to `writer`, from its current end.
+    /// Starts copying the log to `writer`, beginning at the log's current end.
     pub fn start(&self, proof: ExclusiveProof<'_>, writer: AofWriter<storage::Disk>) -> io::Result<()> {
         self.data.log().activate(proof);
         self.data.log().forget_db();
@@ -175,7 +176,7 @@ impl Aof {
     pub fn run_sync(&self) {
         loop {
             self.sync_wakeup.wait(Duration::MAX);
-            // The `aof` thread reports errors.
+            // Ignore the result: a failed fsync has already been recorded and logged.
             let _ = self.sync_concurrently(true);
         }
     }
@@ -237,7 +238,7 @@ impl Aof {
         let syncs_itself = self.config.settings().appendfsync == AppendFsync::Always;
         let _syncing = syncs_itself.then(|| self.syncing.lock());
         let mut core = self.core.lock();
-        // Read after waiting for the lock, because the settings may have changed meanwhile.
+        // Load the settings again, because they may have changed while this thread waited for the locks.
         let settings = self.config.settings_shared();
         let Some(core) = &mut *core else {
             self.release_replies(&settings, None);
@@ -282,7 +283,7 @@ impl Aof {
         }
     }
 
-    /// Syncs the file without blocking writes. With `when_due`, only if `everysec` requires it.
+    /// Syncs the file without blocking writes. If `when_due` is set, does nothing unless an `everysec` sync is due.
     pub(super) fn sync_concurrently(&self, when_due: bool) -> io::Result<()> {
         let _syncing = self.syncing.lock();
         let mut locked = self.core.lock();
@@ -303,7 +304,7 @@ impl Aof {
         drop(locked);
         self.wait_for_tests();
         let outcome = sync.run();
-        // `lock_idle` waits for `syncing` before the file is closed.
+        // This is still the same file: closing it requires `lock_idle`, which waits for the `syncing` lock held here.
         self.core.lock().as_mut().map_or(Ok(()), |core| core.end_sync(self, offset, outcome))
     }
 
@@ -331,7 +332,7 @@ impl Aof {
 }
 
 impl OpenAof {
-    /// Returns the name of the current increment file.
+    /// Returns the name of the current INCR file.
     pub(super) fn increment_name(&self, aof: &Aof) -> String {
         match self.writer.manifest().incrs.last() {
             Some(increment) if !self.writer.is_waiting() => increment.name.clone(),
@@ -339,7 +340,7 @@ impl OpenAof {
         }
     }
 
-    /// Whether a write will probably not block.
+    /// Whether the next write is unlikely to block, so that an IO thread can perform it.
     fn is_write_fast(&self, aof: &Aof, now: Instant) -> bool {
         self.syncing_since.is_none()
             && !self.gets_new_base
@@ -384,7 +385,7 @@ impl OpenAof {
             }
             aof.current_bytes.fetch_add(self.writer.size_bytes() - size_before, Ordering::Relaxed);
             if self.pending.len() <= SMALL_BYTES {
-                // Frees the memory of earlier large writes.
+                // Release capacity left over from earlier large writes.
                 self.pending.shrink_to(SMALL_BYTES + SEAL_BYTES);
             }
             self.pending.clear();
@@ -395,8 +396,8 @@ impl OpenAof {
         Ok(())
     }
 
-    /// Grows the empty buffer to fit the unread log and a seal. The memory is accounted for before it is allocated, so
-    /// that other threads do not evict keys because of it.
+    /// Grows the empty `pending` buffer to fit the unread log and a seal. The memory is exempted from `maxmemory`
+    /// before it is allocated, so that the allocation cannot trigger eviction on other threads.
     fn reserve(&mut self, unread_bytes: usize, most_bytes: usize) {
         if unread_bytes.min(most_bytes) + SEAL_BYTES > self.pending.capacity() {
             let bytes = (2 * unread_bytes).min(most_bytes) + SEAL_BYTES;
@@ -489,7 +490,8 @@ impl OpenAof {
         self.syncing_since.or(self.unsynced_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Whether replies to writes must wait for a sync, because of `aof-strict-everysec` or because a rewrite delays it.
+    /// Whether the oldest unsynced write is so old that replies to writes must wait for a sync. Applies only with
+    /// `everysec`, and only if `aof-strict-everysec` is on or a rewrite is installing a new base.
     fn is_overdue(&self, settings: &Settings) -> bool {
         (settings.aof_strict_everysec || self.gets_new_base)
             && settings.appendfsync == AppendFsync::Everysec
@@ -498,7 +500,7 @@ impl OpenAof {
 
     /// Syncs all written data.
     ///
-    /// Requires: `syncing` is locked.
+    /// Requires: the caller holds the `Aof::syncing` lock.
     pub(super) fn sync(&mut self, aof: &Aof) -> io::Result<()> {
         if self.writer.synced_bytes() < self.writer.size_bytes() {
             aof.wait_for_tests();
@@ -537,8 +539,9 @@ impl OpenAof {
         ended.notify_all();
     }
 
-    /// Allows replies to be sent before their writes reach the file, which a sync is about to block. The unwritten data
-    /// is bounded, because [writes are paused](store::Dataset::are_writes_paused) while the AOF is far behind.
+    /// Allows replies to be sent before their writes reach the file, because an fsync may block writes to the file. The
+    /// unwritten data is bounded, because [client writes are paused](store::Dataset::are_writes_paused) while the AOF
+    /// is far behind.
     fn give_slack(&self, aof: &Aof) {
         let settings = aof.config.settings();
         let (bytes, time) = match settings.aof_strict_everysec {
@@ -552,24 +555,24 @@ impl OpenAof {
 }
 
 impl Aof {
-    /// `no-appendfsync-on-rewrite`: do not sync during a snapshot, because the disk is busy.
+    /// Whether `no-appendfsync-on-rewrite` currently suppresses fsyncs, because a snapshot is keeping the disk busy.
     pub fn avoids_syncs(&self, settings: &Settings) -> bool {
         settings.no_appendfsync_on_rewrite && self.snapshots.is_busy_or_saving()
     }
 
-    /// Records a failed write or sync. From now on, clients cannot write.
+    /// Records a failed write or sync. Client writes are rejected until the AOF recovers.
     fn failed(&self, what: &str, error: &io::Error) {
         if self.saves.aof_failed(error) {
             log::warning(&format!("{what}: {}", strerror(error)));
             self.make_room_after(error);
-            // Wake the IO threads, because replies to reads do not wait for a failed AOF.
+            // Wake the IO threads to send any held replies to reads, which do not wait for a failed AOF.
             self.mailboxes.post_all(|| Mail::LogMoved);
         }
     }
 
     /// Releases replies whose writes are in the AOF, as `appendfsync` requires.
     ///
-    /// Requires: `core` of [`Aof`] is locked.
+    /// Requires: the caller holds the `Aof::core` lock.
     pub(super) fn release_replies(&self, settings: &Settings, core: Option<&OpenAof>) {
         if self.open_reply_gate(settings, core) {
             self.mailboxes.post_all(|| Mail::LogMoved);
@@ -583,7 +586,8 @@ impl Aof {
         let up_to = match (settings.appendfsync, core) {
             _ if !settings.appendonly => u64::MAX,
             (AppendFsync::Always, _) if has_failed => return false,
-            // As in Redis, the data that could not be written is kept and tried again, and new writes fail.
+            // Release the held replies despite the error. As in Redis, the unwritten data is kept for a retry, and new
+            // writes are rejected.
             _ if has_failed => self.data.log().end(),
             (_, None) => u64::MAX,
             (AppendFsync::Always, Some(_)) if !self.avoids_syncs(settings) => {
@@ -595,14 +599,15 @@ impl Aof {
         self.replies.open(up_to)
     }
 
-    /// Handles a change of `appendfsync`. Replies that wait because of `always` are released after one more sync.
+    /// Applies a change to `appendfsync`. When switching away from `always`, syncs once more before releasing the held
+    /// replies.
     pub fn fsync_changed(&self, proof: ExclusiveProof<'_>, old: AppendFsync) {
         if old == AppendFsync::Always
             && let Err(error) = self.finish(proof)
         {
             log::warning(&format!("{SYNC_FAILED}: {}", strerror(&error)));
         }
-        // Data that was written with the old setting may need a sync with the new one.
+        // Wake the `aof` thread, because the new policy may require syncing data that is already written.
         self.write_wakeup.notify();
     }
 }

@@ -1,10 +1,10 @@
-//! The restore marker: a file with which an operator declares the data files in its directory authoritative.
+//! The restore marker: a file that an operator creates to declare the data files in the same directory authoritative.
 //!
 //! The marker can be in `dir`, or in a *set*: a directory of data files that the node preserved earlier. Returning to
 //! the files of a set is called a *revert*.
 //!
-//! **Invariant:** a marker is removed before its files are loaded, so it applies to one start. A marked set is restored
-//! whole, and is deleted only after it has loaded.
+//! **Invariant:** a marker is removed before its files are loaded, so it applies to only one startup. A marked set is
+//! restored in full, and is deleted only after it has loaded successfully.
 
 use super::{
     BACKUP_MARK, FileId, FileRetention, data_files, files_of_set, id_of, link_all, number_newest, old_sets,
@@ -29,7 +29,7 @@ pub struct RestoreMarker {
 /// another set.
 struct RevertDirs {
     chosen: Option<FileId>,
-    /// The set with the files that the node had before.
+    /// The set that preserves the node's data files from before the revert.
     replaced: Option<FileId>,
 }
 
@@ -66,7 +66,8 @@ impl Disk {
     }
 }
 
-/// Calls `load`. If it rejects a dump, deletes the AOF that was created from it, which the next start would load instead.
+/// Calls `load`. If loading an RDB file fails, deletes any AOF that the attempt created, because the next startup would
+/// load that AOF instead of the RDB file.
 fn load_marked<T>(settings: &Settings, load: impl FnOnce() -> Result<T, LoadError>) -> Result<T, LoadError> {
     require_data_files(settings)?;
     let dump = Path::new(&settings.dbfilename);
@@ -76,13 +77,15 @@ fn load_marked<T>(settings: &Settings, load: impl FnOnce() -> Result<T, LoadErro
         for name in data_files(settings, &settings.dir)?.iter().filter(|name| *name != dump) {
             fs::remove_file(settings.dir.join(name))?;
         }
-        // An old AOF directory that is moved back must not end up inside this one. It stays if other servers have files in it.
+        // Remove the directory too, so that an operator who moves an old AOF directory back does not nest it inside
+        // this one. Ignore errors: other servers may have files in it.
         let _ = fs::remove_dir(settings.dir.join(&settings.appenddirname));
     }
     result
 }
 
-/// Fails if `dir` has no file for a restore. Loading would create an empty AOF, which would hide a dump that is added later.
+/// Fails if `dir` has no data file to restore. Continuing would create an empty AOF, which would take precedence over
+/// an RDB file added later.
 pub fn require_data_files(settings: &Settings) -> Result<(), LoadError> {
     if data_files(settings, &settings.dir)?.is_empty() {
         return Err(LoadError::EmptyRestore("there is no data file"));
@@ -90,7 +93,8 @@ pub fn require_data_files(settings: &Settings) -> Result<(), LoadError> {
     Ok(())
 }
 
-/// Returns the set in which an operator has created [`BACKUP_MARK`]. Fails unless these settings restore all its files.
+/// Returns the set in which an operator has created [`BACKUP_MARK`]. Fails if several sets are marked, if the set is
+/// empty, or if `settings` would not load all of its files.
 pub fn marked_old_files(settings: &Settings) -> io::Result<Option<PathBuf>> {
     let sets = old_sets(settings).into_iter().map(|set| set.path);
     let mut marked = sets.filter(|path| path.join(BACKUP_MARK).exists());
@@ -125,13 +129,14 @@ fn directive_for(settings: &Settings, name: &Path) -> String {
     }
 }
 
-/// Preserves the data files, and replaces them with those of the marked set. The marker moves to `dir` last, so the next
-/// start repeats an interrupted replacement.
+/// Preserves the current data files, and replaces them with those of the marked set. The marker is moved to `dir` last,
+/// so that an interrupted revert is retried at the next startup.
 fn begin_revert(settings: &Settings) -> io::Result<Option<RevertDirs>> {
     let Some(set) = marked_old_files(settings)? else { return Ok(None) };
     log::warning(&format!("Found {BACKUP_MARK} in {}: loading these files", set.display()));
     let chosen = id_of(&set);
-    // If the load preserves files, it must not reuse the chosen set, which is deleted afterward.
+    // Rename the newest set, which may be the chosen one, so that loading cannot reuse it to preserve files. The chosen
+    // set is deleted after loading.
     number_newest(settings)?;
     let replaced = set_aside(settings, FileRetention::Unique)?;
     if let Some(path) = &replaced {

@@ -1,8 +1,9 @@
 //! Decides when to delete *sets*: the directories in which a node has preserved old data files.
 //!
-//! **Invariant:** a [unique](FileRetention::Unique) set, which may be the only copy of its data, is deleted only if
-//! there are too many, or if a write has run out of disk space and the deletion makes room for a snapshot. A predicted
-//! shortage of space deletes only a superseded set.
+//! **Invariant:** a [unique](FileRetention::Unique) set, which may be the only copy of its data, is deleted in only two
+//! cases: there are too many unique sets, or a write has run out of disk space and the deletion makes room for a
+//! snapshot. If the disk is merely expected to fill up, only a superseded set (one for which the master has newer data)
+//! is deleted.
 
 use super::{
     BACKUP_MARK, FileRetention, OldFileSet, SUPERSEDED_MARK, file_id, old_sets, remove, remove_set, temporary,
@@ -21,13 +22,13 @@ const UNIQUE_SETS_MAX: usize = 3;
 const SUPERSEDED_SECONDS: i64 = 7 * 24 * 3600;
 
 impl Disk {
-    /// Deletes the sets that exceed the limits.
+    /// Deletes the sets that exceed the count, age or disk space limits.
     pub fn expire_old_files(&self) {
         if self.preserved().sets == 0 && !temporary(&self.config.settings_shared()).exists() {
             return;
         }
         self.change_sets(|settings| {
-            // A crash may have interrupted the creation or deletion of a set.
+            // Remove any temporary directory left by a crash during the creation or deletion of a set.
             let _ = remove(&temporary(settings));
             let (mut superseded, unique): (Vec<_>, Vec<_>) = unmarked_sets(settings)
                 .into_iter()
@@ -47,7 +48,8 @@ impl Disk {
         });
     }
 
-    /// Whether the next save or rewrite may not fit. An AOF grows to twice the size of its base before it is rewritten.
+    /// Whether the disk may lack space for the next save or AOF rewrite. Assumes that an AOF grows to twice the size of
+    /// its base before it is rewritten.
     fn is_nearly_full(&self, settings: &Settings) -> bool {
         let dump_bytes = fs::metadata(&settings.dbfilename).map_or(0, |file| file.len());
         let aof_bytes = self.aof.base_bytes.load(Ordering::Relaxed).saturating_mul(2);
@@ -72,7 +74,7 @@ impl Disk {
 }
 
 impl Snapshots {
-    /// Tries to make room for a snapshot in this format, if a full disk has caused `error`.
+    /// Tries to free disk space for a snapshot in `format` if `error` was caused by a full disk.
     pub(crate) fn make_room_after(&self, error: &io::Error, format: SnapshotFormat) {
         if error.kind() == ErrorKind::StorageFull {
             self.submit(move |disk| disk.make_room(&format));
@@ -98,7 +100,10 @@ fn unmarked_sets(settings: &Settings) -> Vec<OldFileSet> {
     old_sets(settings).into_iter().filter(|set| !set.path.join(BACKUP_MARK).exists()).collect()
 }
 
-/// Returns the sets whose deletion frees `bytes`, or none if that is impossible. Requires: the least valuable is first.
+/// Chooses sets to delete in order to free at least `bytes`. Returns no sets if even deleting all of them is not
+/// enough.
+///
+/// Requires: `sets` is sorted from least to most valuable.
 fn sets_to_free(mut sets: Vec<OldFileSet>, bytes: u64) -> Vec<OldFileSet> {
     if freed_bytes(&sets) < bytes {
         return Vec::new();
@@ -111,7 +116,7 @@ fn sets_to_free(mut sets: Vec<OldFileSet>, bytes: u64) -> Vec<OldFileSet> {
     sets
 }
 
-/// Returns the size of the files that have no hard links outside these sets.
+/// Returns the disk space that deleting `sets` would free: the size of the files that have no hard links elsewhere.
 fn freed_bytes<'a>(sets: impl IntoIterator<Item = &'a OldFileSet>) -> u64 {
     let mut links = BTreeMap::new();
     let mut bytes = 0;
@@ -125,7 +130,7 @@ fn freed_bytes<'a>(sets: impl IntoIterator<Item = &'a OldFileSet>) -> u64 {
     bytes
 }
 
-/// Returns by how much `needed_bytes` exceeds the free disk space, or 0 if that is unknown.
+/// Returns the amount by which `needed_bytes` exceeds the free disk space, or 0 if the free space is unknown.
 fn missing_bytes(settings: &Settings, needed_bytes: u64) -> u64 {
     let Ok(disk) = nix::sys::statvfs::statvfs(&settings.dir) else { return 0 };
     let free_bytes = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());

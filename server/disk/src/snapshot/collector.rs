@@ -23,21 +23,21 @@ use std::thread::ThreadId;
 
 /// Values above this size are *large*: they are encoded later, after their slot is unlocked.
 const LARGE_BYTES: usize = 16 * 1024;
-/// Replaces `LARGE_BYTES` when a command captures the value, because the command may only rename it or change a small
-/// part.
+/// The threshold used instead of `LARGE_BYTES` when a command captures the value. It is lower, because sharing is
+/// cheaper than encoding if the command only renames the key or changes a small part of the value.
 const LARGE_BYTES_FOR_COMMANDS: usize = 1024;
-/// Values with more allocations than this are also large, because their size is only an estimate.
+/// Values with more allocations than this also count as large, because their reported size is only an estimate.
 const LARGE_BLOCKS: usize = 16;
 
 /// The estimated size of an encoded key with a small value.
 const SMALL_BYTES: usize = 96;
-/// The keys of several slots can share an entry of the queue up to this size.
+/// The size up to which batches of small values are merged into one queue entry, even across slots.
 const CHUNK_BYTES: usize = 16 * 1024;
 const COPIES_PER_WRITE: usize = 8;
 /// The total size of the buffers between the queue and the file or the sockets.
 const WRITE_BUFFER_BYTES: usize = 320 * 1024;
 
-/// Encodes the keys of slots, on any thread, and keeps them in a queue until they are written.
+/// Encodes captured keys and queues them until they are written. Any thread can add keys.
 pub(super) struct KeyCollector {
     pub encoder: KeyEncoder,
     pub progress: Arc<Progress>,
@@ -60,7 +60,8 @@ pub(super) struct KeyCollector {
 #[derive(Default)]
 struct Queue {
     chunks: VecDeque<Chunk>,
-    /// Slots taken over from a flush. Their keys are encoded only when `chunks` is empty.
+    /// Slot contents that FLUSHDB or FLUSHALL handed over to the snapshot. Their keys are encoded only when `chunks` is
+    /// empty.
     flushed: Vec<Arc<FlushedSlotEntry>>,
 }
 
@@ -72,13 +73,14 @@ enum Chunk {
 
 type FlushedSlotEntry = Mutex<(FlushedSlot, MemoryCharge)>;
 
-/// Keys of one database with small values.
+/// A batch of keys with small values, all from the same database.
 struct SmallValues {
     db: usize,
     keys: usize,
     encoded: Vec<u8>,
-    /// Entries that are copied now and encoded later, to save memory. A copy of a deleted key reuses the gaps that
-    /// deletions leave in the allocator's pages, and a compressed string would grow when encoded.
+    /// Deleted keys and compressed strings, which are copied now and encoded later to save memory. A copy of a deleted
+    /// key reuses the gaps that deletions leave in the allocator's pages, and a compressed string would grow when
+    /// encoded.
     copies: Vec<Entry>,
     copied_bytes: usize,
     charge: MemoryCharge,
@@ -131,7 +133,8 @@ impl LargeValue {
             whole_bytes,
             charges: Mutex::new((SNAPSHOT.charge(0), SHARED_WITH_SNAPSHOT.charge(0))),
         };
-        // Charge a dropped value immediately, so that eviction sees that it has made room.
+        // If the keyspace is dropping the value, charge all of it to the snapshot immediately, so that eviction sees
+        // the usage that counts toward `maxmemory` fall.
         value.charge(if is_dropped { whole_bytes } else { 0 });
         value
     }
@@ -214,9 +217,11 @@ impl KeyCollector {
         added_bytes
     }
 
-    /// Writes all keys of the queue to `writer`. Calls `pause` before each entry, and regularly while it encodes a
-    /// large value. `current_db` is the database that was last selected in the file. `delay` gets the number of keys that
-    /// are written next, and returns whether the snapshot is still needed.
+    /// Writes all queued keys to `writer`.
+    ///
+    /// - `current_db` tracks the database that was last selected in the output.
+    /// - `delay` receives the number of keys about to be written, and returns whether the snapshot is still needed.
+    /// - `pause` is called before each queue entry, and periodically while a large value is encoded.
     pub(super) fn drain<W: Write>(
         &self,
         keyspace: &Keyspace,
@@ -280,7 +285,8 @@ impl KeyCollector {
     ) -> io::Result<()> {
         let mut rest = Vec::new();
         let mut result = Ok(());
-        // A long string is compressed in one piece, so account for the encoder's allocations.
+        // Charge the encoder's allocations to the snapshot. They can be large, because a long string is compressed in
+        // one piece.
         let before_bytes = memory::allocated_by_thread();
         let mut encoding = SNAPSHOT.charge(0);
         let mut write_piece = |piece: &mut Vec<u8>| {
@@ -367,8 +373,8 @@ impl SlotSaver for KeyCollector {
         if is_command {
             let dropped = large.iter().filter(|_| is_dropped);
             string_bytes += dropped.map(|value| value.whole_bytes).sum::<usize>();
-            // INFO shows this as `current_cow_size`. A string counts with its full size, even if its encoding is
-            // compressed.
+            // INFO reports this counter as `current_cow_size`. Strings count at their full length, even if they were
+            // compressed during encoding.
             self.progress.copied_bytes.fetch_add(small.bytes().max(string_bytes) as u64, Relaxed);
         }
         if small.keys > 0 {

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use threads::ExclusiveProof;
 
-/// The format of the RDB file of this node.
+/// The format of this node's RDB file.
 const DUMP: SnapshotFormat =
     SnapshotFormat { recipient: Recipient::OwnFiles, purpose: SnapshotPurpose::Dump, is_commands: false };
 
@@ -22,34 +22,33 @@ impl Snapshots {
         self.progress.begin(self.data.keyspace().len() as u64);
     }
 
-    /// Cancels the running BGSAVE, because FLUSHALL has deleted its keys, or because a newer RDB file is about to be
-    /// written. Its temporary file is not renamed to `dbfilename`.
+    /// Cancels the running BGSAVE, so that its temporary file is never renamed to `dbfilename`. Called when FLUSHALL
+    /// deletes the dataset, or before a newer RDB file is written.
     pub fn cancel_save(&self) {
-        // If the file is being renamed at this moment, this waits until it is done.
+        // Take the lock to wait for any rename that is in progress.
         let _claim = self.ended.lock();
         self.save_cancelled.store(true, Ordering::Relaxed);
     }
 
-    /// Removes temporary RDB files, because the process is ending. No others can be created after this.
+    /// Removes temporary RDB files at process exit, and prevents new ones from being created.
     pub fn end(&self) {
         *self.ended.lock() = true;
         os::remove_temporary();
     }
 
-    /// Must be called before an RDB file is created or renamed. The caller keeps the returned guard until this is
-    /// done. Fails if the process is ending.
+    /// Returns a guard that must be held while creating or renaming an RDB file. Fails if the process is exiting.
     pub fn claim_files(&self) -> io::Result<impl Drop> {
         let ended = self.ended.lock();
         if *ended { Err(io::ErrorKind::Interrupted.into()) } else { Ok(ended) }
     }
 
-    /// Like [`Snapshots::claim_files`], for the file of a BGSAVE. Also fails if the BGSAVE was cancelled.
+    /// Like [`Snapshots::claim_files`], but also fails if the BGSAVE has been canceled.
     fn claim_save_file(&self) -> io::Result<impl Drop> {
         let claim = self.claim_files()?;
         self.check_save().map(|()| claim)
     }
 
-    /// Fails if the running BGSAVE was cancelled.
+    /// Fails if the running BGSAVE has been canceled.
     fn check_save(&self) -> io::Result<()> {
         if self.save_cancelled.load(Ordering::Relaxed) {
             Err(io::ErrorKind::Interrupted.into())
@@ -62,7 +61,7 @@ impl Snapshots {
     pub fn save(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
         let settings = self.config.settings_shared();
         let changes = self.data.changes();
-        // A running BGSAVE would replace the new file with an older dataset.
+        // Cancel any running BGSAVE, which would otherwise overwrite the new file with older data.
         self.cancel_save();
         let result = write_dump(
             &settings,
@@ -77,12 +76,12 @@ impl Snapshots {
         result
     }
 
-    /// Starts a BGSAVE if none is running or waiting. Returns whether it did.
+    /// Starts a BGSAVE. Returns false if one is already running or queued.
     pub fn start_save(&self) -> bool {
         if self.saves.saving.swap(true, Ordering::AcqRel) {
             return false;
         }
-        // While another job is running, INFO shows the progress of that job.
+        // Defer `prepare_save` if another job is running, so that INFO keeps showing that job's progress.
         self.save_withdrawn.store(false, Ordering::SeqCst);
         let is_prepared = !self.is_busy();
         if is_prepared {
@@ -102,7 +101,8 @@ impl Snapshots {
         is_saving
     }
 
-    /// Performs a BGSAVE. Runs on the `snapshot` thread. `is_prepared`: [`Snapshots::prepare_save`] was called already.
+    /// Performs a BGSAVE on the `snapshot` thread. `is_prepared` indicates that [`Snapshots::prepare_save`] has already
+    /// been called.
     fn background_save(&self, is_prepared: bool) {
         let pid = std::process::id();
         log::event!(Notice, "save_started", "Background saving started by pid {pid}");
@@ -145,9 +145,9 @@ impl Snapshots {
         self.saves.saving.store(false, Ordering::Release);
     }
 
-    /// Records the result of a background save, for INFO and the save points. `changes` is the number of changes to the
-    /// dataset when the save began. After an error of the disk, the node can refuse writes until another save succeeds
-    /// (`stop-writes-on-bgsave-error`).
+    /// Records the result of a background save, for INFO and the save points. `changes` is the dataset's change counter
+    /// at the start of the save. After a disk error, `stop-writes-on-bgsave-error` makes the node reject writes until a
+    /// save succeeds.
     pub fn note_background_save(&self, result: &io::Result<()>, changes: u64) {
         match result {
             Ok(()) => self.note_saved(changes),
@@ -179,8 +179,8 @@ impl Snapshots {
     }
 }
 
-/// Writes the RDB file under a temporary name, and makes it the file `dbfilename`. Calls `claim` before the file is
-/// created and before it is renamed, and keeps the returned guard meanwhile (see [`Snapshots::claim_files`]).
+/// Writes the RDB file under a temporary name, then renames it to `dbfilename`. Holds a guard from `claim` while
+/// creating the file, and again while renaming it (see [`Snapshots::claim_files`]).
 fn write_dump<C>(
     settings: &Settings,
     temporary_name: &str,

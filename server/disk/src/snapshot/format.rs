@@ -12,12 +12,12 @@ use threads::SoleAccess;
 pub struct SnapshotFormat {
     pub recipient: Recipient,
     pub purpose: SnapshotPurpose,
-    /// The snapshot consists of commands. Otherwise, it is an RDB file.
+    /// Whether the snapshot is written as commands rather than in RDB format.
     pub is_commands: bool,
 }
 
 impl SnapshotFormat {
-    /// Returns the format of the base of the AOF.
+    /// Returns the format for an AOF base file.
     pub(crate) fn aof_base(settings: &Settings) -> SnapshotFormat {
         SnapshotFormat {
             recipient: Recipient::OwnFiles,
@@ -38,7 +38,7 @@ pub struct Encoding {
     pub backlens: Backlens,
 }
 
-/// The server that will load a snapshot. It decides the dialect.
+/// The server that will load a snapshot, which determines the dialect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recipient {
     /// The server that this node's own files must be compatible with. Also used for backups.
@@ -70,7 +70,8 @@ impl Snapshots {
             (self.dialect_for(format), self.saves.dialect.get(&self.config.settings_shared()));
         let reader = match format.recipient {
             Recipient::Named(named) if named.fork() == Some(Fork::Valkey) => named,
-            // Redis 8.0 to 8.12 cannot be distinguished, so follow the data directory's dialect.
+            // Replicas running Redis 8.0 to 8.12 cannot be told apart, so take the listpack back-length encoding from
+            // the data directory's dialect.
             Recipient::Named(Dialect::Redis88) if own.backlens() == Backlens::Short => own,
             Recipient::OwnFiles | Recipient::Balas if own.reads(dialect) => own,
             _ => dialect,
@@ -111,8 +112,8 @@ impl Snapshots {
         // without another SELECT.
         let stream_db =
             if history.is_replica() { history.stream_db() } else { log.selected_db().unwrap_or(0) } as i64;
-        // The replication offset of a master increases only while replicas or the AOF read the write log. Without them,
-        // it says nothing about the dataset.
+        // Omit the replication offset if it does not identify the dataset's state. A master's offset advances only
+        // while replicas or the AOF consume the write log.
         let has_offset = (log.is_active() || history.is_replica()) && !history.is_unknown();
         let replication =
             has_offset.then(|| ReplicationInfo { id: history.ids().replid, offset: log.end(), stream_db });

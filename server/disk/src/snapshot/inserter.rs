@@ -1,4 +1,5 @@
-//! Inserts loaded entries into a keyspace. With two cores, another thread does this while the next entries are decoded.
+//! Inserts loaded entries into a keyspace. If more than one core is available, a helper thread inserts entries while
+//! the caller decodes the next ones.
 
 use crate::EntryError;
 use keyspace::hash::hash;
@@ -53,7 +54,7 @@ impl<'scope, 'k> Inserter<'scope, 'k> {
         Ok(())
     }
 
-    /// Returns when all entries are in the keyspace. More can be added afterwards.
+    /// Blocks until all queued entries are in the keyspace. More entries can be added afterward.
     pub(super) fn finish(&mut self) -> Result<(), EntryError> {
         self.may_start_helper = true;
         self.end_helper()?;

@@ -1,4 +1,4 @@
-//! Loads RDB files and streams, into the dataset or into a new one.
+//! Loads RDB data from a file or socket, either into the live dataset or into a staged dataset that replaces it later.
 
 use super::inserter::Inserter;
 use crate::{Disk, EntryError, LoadError};
@@ -27,7 +27,7 @@ pub struct DatasetLoader<'s> {
     db: usize,
     now_ms: i64,
     policy: Policy,
-    /// Expired keys are not loaded. False on a replica, whose master deletes them.
+    /// Whether to skip expired keys. False on a replica, which waits for its master to delete them.
     drops_expired: bool,
     /// If set, a duplicate key overwrites the existing entry. Otherwise, it is an error.
     replaces: bool,
@@ -83,12 +83,12 @@ impl<'s> DatasetLoader<'s> {
         }
     }
 
-    /// Also loads expired keys, because another node will delete them.
+    /// Makes the loader keep expired keys, for cases in which another node is responsible for deleting them.
     pub fn keeping_expired(self) -> DatasetLoader<'s> {
         DatasetLoader { drops_expired: false, ..self }
     }
 
-    /// Waits for `key-load-delay` after a key.
+    /// Sleeps after loading a key, as configured by `key-load-delay`.
     fn delay(&mut self) {
         const KEYS_PER_CHECK: u64 = 256;
         if self.delay_micros != 0 || self.entries.is_multiple_of(KEYS_PER_CHECK) {
@@ -110,7 +110,7 @@ impl<'s> DatasetLoader<'s> {
             let inserter = Inserter::new(scope, self.replaces);
             let mut loading = LoaderSink { loader: &mut self, keyspace, inserter };
             let report = rdb::load(reader, &mut loading);
-            // As in Redis, keys that were read before an error are kept.
+            // Finish inserting even after an error: as in Redis, the keys read so far are kept.
             loading.inserter.finish().map_err(rdb::LoadError::Sink).and(report)
         })?;
         self.disk.data.finish_compressing_loaded(self.keyspace);
@@ -320,19 +320,20 @@ impl Disk {
     pub fn note_dialect_of(&self, path: &Path) {
         let Ok(file) = File::open(path) else { return };
         let mut reader = Reader::new(file, self.read_options());
-        // The first record names the server.
+        // Read only the first record, which identifies the server that wrote the file.
         if reader.next().is_ok() {
             self.saves.dialect.note_producer(reader.producer());
         }
     }
 
-    /// Reads an RDB file without storing anything. Returns the number of its keys, or why it cannot be loaded.
+    /// Checks that an RDB file can be loaded, without storing anything. Returns the number of keys.
     pub fn count_keys(&self, path: &Path) -> Result<u64, LoadError> {
         let mut reader = Reader::new(File::open(path)?, self.read_options());
         Ok(rdb::load(&mut reader, &mut DryRun { disk: self, libraries: LibrarySet::default() })?.keys)
     }
 
-    /// Loads an RDB file into a new dataset. Also returns the bytes that were read after its end.
+    /// Loads RDB data into a new, staged dataset. Also returns any bytes read from `source` past the end of the RDB
+    /// data.
     pub fn load_staged(&self, source: impl Read) -> Result<(StagedDataset, RdbMetadata, Vec<u8>), LoadError> {
         let databases = self.config.settings().databases;
         let keyspace = Keyspace::with_partitions(databases, self.data.keyspace().partitions());

@@ -1,15 +1,14 @@
-//! The delay of `rdb-key-save-delay`.
+//! Implements `rdb-key-save-delay`, which slows down snapshots for tests.
 
 use config::Config;
 use std::time::Duration;
 
-/// Makes a snapshot slow, for tests, as `rdb-key-save-delay` requires. A positive value is a delay for each key, in
-/// microseconds. A negative value is a number of keys for which the delay is one microsecond.
+/// Sleeps for the delay that `rdb-key-save-delay` prescribes for `keys` keys. A positive setting is the delay per key
+/// in microseconds. A negative setting `-n` means one microsecond per `n` keys.
 ///
-/// Sleeps for the delay of `keys` keys, or until the setting changes. Returns false if the snapshot is no longer
-/// needed.
+/// Wakes early if the setting changes. Returns false if the snapshot is no longer needed.
 pub(super) fn delay_keys(config: &Config, keys: usize, is_wanted: impl Fn() -> bool) -> bool {
-    /// The interval at which the delay checks whether the snapshot is still needed.
+    /// How often to check whether the snapshot is still needed.
     const STEP: Duration = Duration::from_millis(10);
     let setting = || config.settings().rdb_key_save_delay_micros;
     let delay_micros = setting();

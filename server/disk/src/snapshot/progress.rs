@@ -5,21 +5,21 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 #[derive(Default)]
 pub struct Progress {
-    /// 0 if no snapshot is running.
+    /// The Unix time at which the running snapshot began, or 0 if none is running.
     began_ms: AtomicI64,
     keys_total: AtomicU64,
     pub keys_processed: AtomicU64,
-    /// Bytes that commands had to save before they changed a key (`current_cow_size`).
+    /// The number of bytes that commands copied for the snapshot before changing keys (`current_cow_size` in INFO).
     pub copied_bytes: AtomicU64,
     copied_peak_bytes: AtomicU64,
     rdb: LastSnapshot,
     aof: LastSnapshot,
 }
 
-/// The result of the last snapshot of a kind.
+/// Statistics for the most recent RDB snapshot or AOF rewrite.
 #[derive(Default)]
 struct LastSnapshot {
-    /// The duration in seconds plus 1. 0 if there was no snapshot.
+    /// One more than the duration in seconds, or 0 if there has been no snapshot.
     duration_s_plus_one: AtomicI64,
     copied_bytes: AtomicU64,
 }

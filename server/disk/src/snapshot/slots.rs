@@ -1,5 +1,5 @@
-//! Single-slot snapshots for slot migration. Each has its own log offset and needs no exclusive access, so these
-//! snapshots and full snapshots never block each other.
+//! Single-slot snapshots for slot migration. Each is taken at its own write log offset without pausing all commands, so
+//! slot snapshots and full snapshots never block each other.
 
 use super::collector::KeyCollector;
 use super::pace::delay_keys;
@@ -31,7 +31,8 @@ impl SlotSnapshots<'_> {
         &self.collector.progress
     }
 
-    /// Begins the snapshot of a slot, and returns its offset in the write log. Returns `None` if the slot stays locked.
+    /// Begins a snapshot of `slot`, and returns the write log offset at which it is taken. Returns `None` if the slot's
+    /// lock cannot be acquired.
     pub fn begin(&self, slot: Slot) -> Option<u64> {
         let data = &self.snapshots.data;
         let saver: Arc<dyn SlotSaver> = self.collector.clone();
@@ -39,7 +40,8 @@ impl SlotSnapshots<'_> {
         data.keyspace().begin_slot_snapshot(slot, &saver, || data.log().end())
     }
 
-    /// Writes the commands that create the keys of that slot. `db` is the database that is selected in `out`.
+    /// Writes the snapshot of `slot` as commands that recreate its keys. `db` tracks the database currently selected in
+    /// `out`.
     pub fn write(
         &mut self,
         slot: Slot,

@@ -15,7 +15,7 @@ use persistence::rdb::{AccessEncoding, Dialect, EncodeOptions, Encoder, SaveMeta
 use persistence::{index_catalog, migration, rebuild};
 use std::io::{self, Write};
 
-/// Encodes keys, on any thread.
+/// Encodes keys in a snapshot's format. Can be used from any thread.
 #[derive(Clone, Copy)]
 pub(super) enum KeyEncoder {
     Rdb(Encoder),
@@ -39,7 +39,7 @@ impl KeyEncoder {
         KeyEncoder::Rdb(Encoder::new(options).with_backlens(backlens))
     }
 
-    /// Appends keys of one slot.
+    /// Encodes `entries`, which must all belong to one slot, and appends them to `out`.
     pub(super) fn entries<'e>(&self, out: &mut Vec<u8>, entries: impl Iterator<Item = &'e Entry>) {
         match self {
             KeyEncoder::Rdb(encoder) => entries.for_each(|entry| {
@@ -53,8 +53,8 @@ impl KeyEncoder {
         }
     }
 
-    /// Like [`KeyEncoder::entries`], for a large value whose slot is not locked any more. `access` contains its LRU or
-    /// LFU bits, which commands cannot express.
+    /// Like [`KeyEncoder::entries`], but for a single large value whose slot is no longer locked. `access` holds the
+    /// key's LRU or LFU bits, which only the RDB format stores.
     pub(super) fn parts(
         &self,
         out: &mut StreamingBuffer<'_, '_>,
@@ -74,16 +74,20 @@ impl KeyEncoder {
     }
 }
 
-/// Writes a snapshot. Order of calls: [`SnapshotWriter::head`], [`SnapshotWriter::function`], for each database
-/// [`SnapshotWriter::select_db`] and [`SnapshotWriter::entries`], and [`SnapshotWriter::finish`].
+/// Writes a snapshot. Call the methods in this order:
+///
+/// 1. [`SnapshotWriter::head`].
+/// 2. [`SnapshotWriter::function`] for each library.
+/// 3. [`SnapshotWriter::select_db`] and [`SnapshotWriter::entries`] for each database.
+/// 4. [`SnapshotWriter::finish`].
 pub(super) enum SnapshotWriter<W> {
     Rdb(Writer<W>),
     Commands(W),
 }
 
 impl<W: Write> SnapshotWriter<W> {
-    /// Creates a writer for keys that `encoder` has encoded. `dialect` is for RDB files only, and so is `sum`, which
-    /// adds a checksum at the end.
+    /// Creates a writer for keys encoded by `encoder`. `sum` enables the trailing checksum. Both `dialect` (the RDB
+    /// variant) and `sum` apply only to the RDB format.
     pub(super) fn new(
         encoder: KeyEncoder,
         out: W,
@@ -96,7 +100,7 @@ impl<W: Write> SnapshotWriter<W> {
         }
     }
 
-    /// Writes the header. For commands, it is a timestamp annotation if `timestamped` is set.
+    /// Writes the header. The command format has no header, apart from a timestamp annotation if `timestamped` is set.
     pub(super) fn head(&mut self, info: &SaveMetadata, timestamped: bool) -> io::Result<()> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.saved_by(info),
@@ -155,7 +159,7 @@ impl<W: Write> SnapshotWriter<W> {
         }
     }
 
-    /// Writes the end of the file. Does not sync it.
+    /// Writes the trailer, if the format has one, and returns the underlying writer. Does not fsync.
     pub(super) fn finish(self) -> io::Result<W> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.finish(),

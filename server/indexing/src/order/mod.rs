@@ -1,10 +1,11 @@
 //! Serializes changes to the index catalog across the cluster. A master changes the catalog only during its *turn*: a
 //! versioned, temporary lock granted by a majority of the slot owners.
 //!
-//! An owner grants only versions higher than any that it knows. So once a majority has stored a change and confirmed
-//! its turn, every later turn sees the change, and every earlier turn has a lower version.
+//! An owner grants a turn only if the turn's version exceeds every version the owner has seen. Therefore, once a
+//! majority has stored a change and confirmed its turn, every later turn sees the change, and every earlier turn has a
+//! lower version.
 //!
-//! These are state machines without IO or clocks. [`turns`](crate::turns) runs them.
+//! This module contains only state machines, without IO or clocks. The [`turns`](crate::turns) module drives them.
 
 mod voter;
 mod turn;

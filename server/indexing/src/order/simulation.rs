@@ -2,7 +2,7 @@
 //! indexes with the same names. Meanwhile, messages are lost, delayed or duplicated, masters pause and restart, and one
 //! master gains its first slots or loses its last ones.
 //!
-//! `BALAS_SEEDS=first..end` chooses other seeds.
+//! Set `BALAS_SEEDS=first..end` to run a different range of seeds.
 
 use super::voter::TURN_MS;
 use super::{Action, CatalogChange, Voter};
@@ -57,7 +57,8 @@ struct Job {
     change: Change,
     turn: CatalogChange,
     learned: Catalog,
-    /// The results of an action that calls several owners, one in each step.
+    /// `failures` and `confirmations` accumulate the results of an action that calls several slot owners, one per
+    /// simulation step.
     failures: Vec<(NodeId, SearchError)>,
     confirmations: usize,
 }
@@ -71,7 +72,7 @@ struct Master {
     owners: usize,
     paused_until_ms: i64,
     job: Option<(Job, Action)>,
-    /// A change that has failed, which its client may repeat.
+    /// A failed change that the client may retry.
     failed: Option<Change>,
 }
 
@@ -118,7 +119,8 @@ impl World {
         }
     }
 
-    /// Returns the number in the reply, and the receiver's catalog.
+    /// Delivers a message. Returns the integer reply (a version, or a confirmation flag for `End`) and the receiver's
+    /// catalog.
     fn deliver(&mut self, to: NodeId, message: Message) -> Result<(u64, Catalog)> {
         let Master { voter, catalog, .. } = self.masters.iter_mut().find(|master| master.id == to).unwrap();
         let number = match message {
@@ -207,7 +209,7 @@ impl World {
         }
     }
 
-    /// The hash tag puts all words into one record.
+    /// Returns a random word. All words share a hash tag, so they end up in the same dictionary record.
     fn new_word(&mut self) -> Vec<u8> {
         format!("{{a}}{}", self.rng.u64(..)).into()
     }

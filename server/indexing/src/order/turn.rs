@@ -6,7 +6,7 @@ use cluster_bus::NodeId;
 use persistence::index_catalog::Catalog;
 use std::collections::BTreeMap;
 
-/// A change waits this long for its turn.
+/// How long a change keeps trying to acquire a turn.
 const TIMEOUT_MS: i64 = 5000;
 
 /// What the master must do next. Each variant links to the method that accepts its result.
@@ -26,9 +26,11 @@ pub(crate) enum Action {
     Finish(Result<()>),
 }
 
-/// An owner's response: the highest version that it knew before, and its catalog.
+/// An owner's response: the highest version it had seen before the request, and its catalog.
 pub(crate) type Vote = (u64, Catalog);
 
+/// The phase of the current attempt.
+///
 /// ```text
 ///  Idle ─▶ Asking ─▶ Learning ─▶ Editing ─▶ Storing ─▶ Ending ─▶ Idle, with a result
 ///   ▲        ╰──────────┤           ╰── an error ───────▲
@@ -38,7 +40,8 @@ pub(crate) type Vote = (u64, Catalog);
 enum Phase {
     #[default]
     Idle,
-    /// Waiting for the last node in `unanswered`. `shortage` is the error to report if no majority responds.
+    /// Waiting for a vote from the last node in `unanswered`. `shortage` is the error to report if no majority
+    /// responds.
     Asking {
         unanswered: Vec<NodeId>,
         shortage: SearchError,
@@ -53,23 +56,23 @@ enum Phase {
     Yielding(SearchError),
 }
 
-/// One change, with all its attempts.
+/// The state of one catalog change, across all of its attempts.
 #[derive(Default)]
 pub(crate) struct CatalogChange {
     phase: Phase,
     /// The start time on the steady clock.
     began_ms: i64,
     version: u64,
-    /// The greatest version that this change has tried or heard of.
+    /// The highest version that this change has proposed or seen in a response.
     last_version: u64,
     /// The number of owners that count toward the quorum: all except those known not to support search.
     voters: usize,
-    /// The owners that have taken part in each step so far, with their catalogs.
+    /// The owners that granted the turn and have responded to every step since, with their catalogs.
     granting: BTreeMap<NodeId, Catalog>,
 }
 
 impl CatalogChange {
-    /// The first action is [`Action::Start`].
+    /// Creates a change. The caller must begin by performing [`Action::Start`].
     pub(crate) fn new(now_ms: i64) -> CatalogChange {
         CatalogChange { began_ms: now_ms, ..CatalogChange::default() }
     }

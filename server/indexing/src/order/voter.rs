@@ -5,11 +5,12 @@ use crate::{Result, SearchError};
 use cluster_bus::NodeId;
 use persistence::index_catalog::Catalog;
 
-/// How long a turn is exclusive. If another master starts a turn after that, the first turn is not confirmed.
+/// How long a turn stays exclusive. After that, another master can be granted a turn, in which case the first turn can
+/// no longer be confirmed.
 pub(super) const TURN_MS: i64 = 3000;
 
 pub(crate) struct Voter {
-    /// Only higher versions can be granted.
+    /// The last granted version, initially the Unix time in milliseconds. A new turn must have a higher version.
     version: u64,
     /// The master that was granted `version`.
     holder: Option<NodeId>,
@@ -38,8 +39,8 @@ impl Voter {
         self.open_until_ms.is_some_and(|until_ms| now_ms < until_ms)
     }
 
-    /// Handles a request for a turn. Returns the highest version known before; the turn is granted if `version` exceeds
-    /// it.
+    /// Handles a request for a turn. Returns the highest version seen before the request. The turn has been granted if
+    /// `version` exceeds the returned value.
     pub(crate) fn begin(
         &mut self,
         sender: NodeId,
@@ -57,7 +58,8 @@ impl Voter {
         Ok(last)
     }
 
-    /// Ends a turn. Returns whether it is still the most recently granted one, which confirms it.
+    /// Ends a turn and returns whether it is confirmed. A turn is confirmed if it is still the last one that this voter
+    /// granted.
     pub(crate) fn end(&mut self, sender: NodeId, version: u64) -> bool {
         let is_last = (self.holder, self.version) == (Some(sender), version);
         self.open_until_ms.take_if(|_| is_last);

@@ -1,5 +1,5 @@
-//! Models a script's globals, and the library functions that keys commonly pass through. A value *escapes* if it
-//! reaches code that the analysis does not model.
+//! The static analysis' model of a script's globals, and of the library functions that scripts commonly pass key names
+//! to. A value *escapes* if it reaches code that the analysis does not model.
 
 use super::sets::{AbstractValue, ValueList, ValueSet};
 use super::{Analysis, KEYS};
@@ -35,8 +35,8 @@ impl Builtin {
 }
 
 impl Analysis<'_> {
-    /// Returns a global's possible values, or `None` if it defeats the analysis, as `_G`, `getfenv`, `setfenv` and
-    /// `loadstring` do.
+    /// Returns a global's possible values, or `None` if using that global makes analysis impossible, as with `_G`,
+    /// `getfenv`, `setfenv` and `loadstring`.
     pub(super) fn global(&mut self, name: Str) -> Option<ValueSet> {
         let builtin = match self.lua.bytes(name) {
             b"KEYS" => return Some(self.sets.single(AbstractValue::Table(KEYS))),
@@ -97,7 +97,8 @@ impl Analysis<'_> {
                 let value = self.sets.any_of(&arguments.skip(if has_position { 2 } else { 1 }));
                 self.store(first, None, value).map(|()| ValueList::default())?
             }
-            // Table keys are not tracked: any value used as a key has escaped.
+            // The returned key is unknown. Table keys are not tracked, because any value used as a key is marked as
+            // escaped.
             Builtin::Next => ValueList::of([ValueSet::UNKNOWN, self.load(first, None)?]),
             Builtin::Pairs => ValueList::of([
                 self.sets.single(AbstractValue::Builtin(Builtin::Next)),

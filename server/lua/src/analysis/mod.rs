@@ -1,14 +1,15 @@
 //! Static analysis that finds all commands that a script can call, and their possible arguments.
 //!
-//! This is an abstract interpretation. Each register has the [set](sets) of the values that it can hold at an instruction. Each
-//! captured variable, each table constructor and the parameters of each function have one set for the whole run. All functions are
-//! [walked](walk) again until no set grows.
+//! The analysis uses abstract interpretation. At each instruction, every register has a [set](sets) of possible values.
+//! Captured variables, table contents (per constructor) and function parameters are flow-insensitive: their sets apply
+//! to the whole script. All functions are [walked](walk) repeatedly until no set grows.
 //!
 //! A value *escapes* if it reaches code that the analysis does not model: metamethods and most library functions. An
 //! escaped table may contain anything, and an escaped function may be called with any arguments.
 //!
-//! **Invariant:** the result covers every call of every run. If `redis.call` itself escapes, or the code names a global through
-//! which it could be found, there is no result.
+//! **Invariant:** the result covers every command call in every possible execution. The analysis gives up if
+//! `redis.call` itself escapes, or if the script uses a global such as `_G` through which it could reach `redis.call`
+//! indirectly.
 
 mod builtins;
 mod sets;
@@ -98,7 +99,7 @@ const CHUNK: usize = 0;
 /// The index of the `KEYS` table.
 const KEYS: usize = 0;
 
-/// A captured variable: a function and one of its registers.
+/// A captured variable, identified by the index of its declaring function and its register in that function.
 type Variable = (usize, usize);
 
 struct FunctionFacts<'l> {
@@ -114,15 +115,15 @@ struct FunctionFacts<'l> {
     at_targets: HashMap<usize, Vec<walk::Register>>,
     /// Each table constructor's instruction position and table index.
     constructors: Vec<(usize, usize)>,
-    /// The functions that it calls.
+    /// The indexes of the functions that this function may call.
     callees: Vec<usize>,
-    /// The arguments of the commands that it calls.
+    /// The argument list of each command call in this function.
     commands: Vec<ValueList>,
 }
 
 #[derive(Default)]
 struct TableFacts {
-    /// The values that were stored under a constant name.
+    /// The values stored under each constant string key, by string handle.
     named: HashMap<u32, ValueSet>,
     /// The values that were stored under any other key.
     unnamed: ValueSet,
@@ -180,7 +181,8 @@ impl<'l> Analysis<'l> {
         }
     }
 
-    /// Walks all functions until nothing changes. The host calls `callbacks` with the keys and the other arguments.
+    /// Walks all functions until a fixed point is reached. `callbacks` are modeled as being called by the host with two
+    /// arguments: the declared keys and the remaining arguments.
     fn solve(&mut self, callbacks: &[usize]) -> Option<()> {
         for &callback in callbacks {
             let arguments = ValueList::of([self.sets.single(AbstractValue::Table(KEYS)), ValueSet::UNKNOWN]);
@@ -221,7 +223,7 @@ impl<'l> Analysis<'l> {
         self.sets.grow_list(parameters.get_or_insert_default(), arguments);
     }
 
-    /// Returns the results of a call in the function `caller`.
+    /// Models a call from the function `caller` to any value in `callee`, and returns the possible results.
     fn call(&mut self, caller: usize, callee: ValueSet, arguments: &ValueList) -> Option<ValueList> {
         let mut results = ValueList::default();
         for atom in self.sets.each(callee)? {

@@ -4,28 +4,30 @@ use super::builtins::Builtin;
 use foldhash::HashMap;
 use std::rc::Rc;
 
-/// The maximum number of steps before the analysis gives up. Each step costs a few nanoseconds and bytes.
+/// The maximum number of steps before the analysis gives up. Each step costs a few nanoseconds and a few bytes of
+/// memory.
 const STEPS_MAX: usize = 4_000_000;
-/// A set with more constants than this replaces them with [`AbstractValue::Unknown`].
+/// The maximum number of constants in a set. Beyond that, they are all replaced by [`AbstractValue::Unknown`].
 const CONSTANTS_MAX: usize = 32;
-/// The analysis gives up on larger sets, because building one takes quadratic time.
+/// The maximum number of members (*atoms*) in a set. The analysis gives up on larger sets, because building one takes
+/// quadratic time.
 const ATOMS_MAX: usize = 256;
 
 /// A member of a value set. Nil and booleans are not tracked, because they cannot be called, indexed or passed to a
 /// command.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum AbstractValue {
-    /// Any string or number, any value that has escaped to code that the analysis does not model, or a part of the
-    /// library that cannot call commands.
+    /// Any string or number, any value that has escaped to unmodeled code, or any library function or table that cannot
+    /// call commands.
     Unknown,
     DeclaredKey,
     /// A constant string, by its handle.
     Text(u32),
     /// A constant number, by its bits.
     Number(u64),
-    /// Any table that one constructor creates.
+    /// Any table created by the table constructor with this index.
     Table(usize),
-    /// Any closure of one function.
+    /// Any closure of the function with this index.
     Function(usize),
     Builtin(Builtin),
 }
@@ -78,7 +80,7 @@ pub(super) struct SetInterner {
     members: Vec<Rc<[AbstractValue]>>,
     handles: HashMap<Rc<[AbstractValue]>, ValueSet>,
     steps: usize,
-    /// Whether a set has grown after it may have been read, which requires another walk.
+    /// Whether a set has grown after it may have been read. If so, the analysis must walk all functions again.
     pub has_grown: bool,
 }
 
@@ -98,7 +100,7 @@ impl SetInterner {
         (self.steps <= STEPS_MAX).then_some(())
     }
 
-    /// Requires: the atoms are sorted and distinct.
+    /// Interns a set and returns its handle. Requires: `atoms` is sorted and has no duplicates.
     fn handle_of(&mut self, atoms: &[AbstractValue]) -> ValueSet {
         self.steps += 4 * atoms.len();
         if let Some(&set) = self.handles.get(atoms) {
@@ -120,7 +122,8 @@ impl SetInterner {
         &self.members[set.0 as usize]
     }
 
-    /// Like [`SetInterner::atoms`], but counts the work and borrows nothing.
+    /// Like [`SetInterner::atoms`], but charges the work to the budget and returns an iterator that does not borrow
+    /// `self`.
     pub(super) fn each(&mut self, set: ValueSet) -> Option<impl Iterator<Item = AbstractValue> + use<>> {
         let atoms = self.members[set.0 as usize].clone();
         self.spend(atoms.len()).map(|()| (0..atoms.len()).map(move |at| atoms[at]))
@@ -154,7 +157,7 @@ impl SetInterner {
         ValueList { first, rest: self.union(one.rest, other.rest), is_exact: false }
     }
 
-    /// Returns the union of all positions in a list.
+    /// Returns the union of the value sets at all positions in a list.
     pub(super) fn any_of(&mut self, list: &ValueList) -> ValueSet {
         list.first.iter().fold(list.rest, |all, &value| self.union(all, value))
     }

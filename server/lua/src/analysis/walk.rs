@@ -13,8 +13,8 @@ const CONSTRUCTORS_MAX: usize = 64;
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Register {
     values: ValueSet,
-    /// Whether a closure may have captured this register. If so, it can also hold any value of its
-    /// [variable](super::Variable).
+    /// Whether a closure may have captured this register. If so, the register can also hold any value assigned to the
+    /// captured [variable](super::Variable).
     is_captured: bool,
 }
 
@@ -101,7 +101,7 @@ impl Walk<'_, '_> {
         self.set(a, value)
     }
 
-    /// Returns the table of the constructor at this instruction.
+    /// Returns the abstract table that represents the table constructor at the current instruction.
     fn new_table(&mut self) -> ValueSet {
         let Analysis { functions, tables, sets, .. } = &mut *self.analysis;
         let constructors = &mut functions[self.function].constructors;
@@ -124,13 +124,13 @@ impl Walk<'_, '_> {
                 let Analysis { functions, variables, sets, .. } = &mut *self.analysis;
                 sets.grow(variables.entry(functions[self.function].upvalues[b]).or_default(), value);
             }
-            // This always fails at runtime, because globals are read-only.
+            // Nothing to record: globals are read-only, so this instruction always fails at runtime.
             Op::SetGlobal => {}
             Op::SetTable => {
                 let name = self.name(i.operand_b())?;
                 let value = self.operand(i.operand_c())?;
-                // Trust only constant keys. A register could also hold a boolean, which is a valid key but is not
-                // tracked.
+                // Treat the key as known only if it is a constant operand. A register that appears to hold a single
+                // string could also hold a boolean, which is a valid key but is not tracked.
                 let name = name.filter(|_| matches!(i.operand_b(), Operand::Constant(_)));
                 let table = self.get(a)?;
                 self.analysis.store(table, name, value)?;
@@ -176,7 +176,8 @@ impl Walk<'_, '_> {
                 self.branch(i.x())
             }
             Op::ForLoop => self.set(a + 3, ValueSet::UNKNOWN).and_then(|()| self.branch(i.x())),
-            // A comparison calls a metamethod only if both operands have it, in which case both have already escaped.
+            // The operands need not be marked as escaped. A comparison calls a metamethod only if both operands have
+            // it, in which case both have already escaped.
             Op::Equal | Op::Less | Op::LessEqual | Op::Test => self.branch(1),
             Op::TestSet => {
                 self.branch(1)?;
@@ -255,7 +256,8 @@ impl Walk<'_, '_> {
         Some(())
     }
 
-    /// Returns `count` registers, or all up to the top of the stack.
+    /// Returns the values of `count` registers starting at `from`. If `count` is `None`, returns all values up to the
+    /// top of the stack.
     fn list(&mut self, from: usize, count: Option<usize>) -> Option<ValueList> {
         let (end, open) =
             count.map(|count| (from + count, ValueList::of([]))).or_else(|| self.open.take())?;
@@ -263,7 +265,8 @@ impl Walk<'_, '_> {
         Some(ValueList::of(first).followed_by(open))
     }
 
-    /// Sets `count` registers, or as many as there are values.
+    /// Assigns `values` to `count` registers starting at `from`. If `count` is `None`, saves the whole list for the
+    /// next instruction.
     fn set_list(&mut self, from: usize, count: Option<usize>, values: ValueList) -> Option<()> {
         self.analysis.sets.spend(values.first.len())?;
         match count {
@@ -293,7 +296,7 @@ impl Walk<'_, '_> {
         operands.try_for_each(|operand| self.operand(operand).and_then(|values| self.analysis.escape(values)))
     }
 
-    /// Marks a table key as escaped. Returns its text if the only tracked value is one constant string.
+    /// Marks a table key as escaped. If the key's only tracked value is a constant string, returns that string.
     fn name(&mut self, key: Operand) -> Option<Option<Str>> {
         let values = self.operand(key)?;
         self.analysis.escape(values)?;

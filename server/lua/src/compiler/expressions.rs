@@ -13,7 +13,7 @@ struct Constructor {
     /// The number of list items. `fields` counts the keyed entries.
     items: usize,
     fields: usize,
-    /// The number of items that are not stored yet, including `last`.
+    /// The number of list items not yet stored in the table, including `last`.
     waiting: usize,
     /// The last item, if it is not in a register yet.
     last: Option<Expr>,
@@ -25,7 +25,7 @@ impl Compiler<'_> {
     }
 
     /// Parses a comma-separated list, and puts all expressions but the last into registers. Returns the last expression
-    /// and the count.
+    /// and the number of expressions.
     pub(super) fn expression_list(&mut self) -> Result<(Expr, usize)> {
         let mut last = self.expression()?;
         let mut count = 1;
@@ -92,7 +92,8 @@ impl Compiler<'_> {
         self.resolve(name).map(Expr::from)
     }
 
-    /// Parses a name or an expression in parentheses, and the indexes and calls after it.
+    /// Parses a name or a parenthesized expression, followed by any number of field accesses, index operations and
+    /// calls.
     pub(super) fn suffixed_expression(&mut self) -> Result<Expr> {
         let mut expr = match self.token() {
             Token::Name(_) => self.variable(),
@@ -166,7 +167,7 @@ impl Compiler<'_> {
         Ok(function)
     }
 
-    /// Parses the arguments for the function in a register.
+    /// Parses call arguments, and emits a call to the function in register `function`.
     fn call(&mut self, function: u8) -> Result<Expr> {
         let line = self.lexer.line;
         let mut last = match self.token() {
@@ -272,7 +273,8 @@ impl Compiler<'_> {
         if constructor.waiting == 0 { Ok(()) } else { self.store_items(constructor, constructor.waiting) }
     }
 
-    /// Emits a store of the pending items. A `count` of 0 means all values up to the top of the stack.
+    /// Emits the instruction that stores the pending list items in the table. A `count` of 0 means all values up to the
+    /// top of the stack.
     fn store_items(&mut self, constructor: &mut Constructor, count: usize) -> Result<()> {
         let pc =
             self.emit_x(Op::SetList, constructor.table, ((constructor.items - 1) / LIST_BATCH) as i32)?;

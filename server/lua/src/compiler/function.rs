@@ -19,9 +19,9 @@ const UPVALUES_MAX: usize = 60;
 const CONSTANTS_MAX: usize = (1 << 18) - 1;
 
 pub(super) struct Block {
-    /// The number of variables outside the block.
+    /// The number of local variables in scope when the block was entered.
     pub outer_locals: u8,
-    /// Whether a closure uses one of its variables.
+    /// Whether a closure captures any variable declared in this block.
     pub is_captured: bool,
     pub is_loop: bool,
     pub breaks: JumpList,
@@ -32,14 +32,14 @@ pub(super) struct FunctionState {
     /// Maps each constant to its index.
     constant_indexes: Table,
     pub blocks: Vec<Block>,
-    /// For each register of a declared variable, the index in `prototype.locals`.
+    /// Maps each declared variable's register to its index in `prototype.locals`.
     declared: Vec<usize>,
     /// The number of variables that are in scope.
     pub active: u8,
     pub free_register: u8,
     /// The last instruction that is known to be the target of a jump.
     pub last_target: Option<usize>,
-    /// The jumps to the next instruction.
+    /// The jumps that will be patched to target the next instruction emitted.
     pub pending_jumps: JumpList,
 }
 
@@ -114,14 +114,14 @@ impl Compiler<'_> {
         self.emit_instruction(Instruction::with_x(op, a, x))
     }
 
-    /// Changes the line of the last instruction.
+    /// Sets the source line of the last instruction emitted.
     pub(super) fn set_line(&mut self, line: u32) {
         let last = self.pc() - 1;
         self.function.prototype.lines[last] = line;
     }
 
-    /// Sets registers to nil. If possible, extends the previous instruction or relies on initialization at function
-    /// entry.
+    /// Emits code that sets `count` registers, starting at `first`, to nil. Where possible, avoids a new instruction by
+    /// extending a preceding `LoadNil` or relying on initialization at function entry.
     pub(super) fn emit_nil(&mut self, first: u8, count: u8) -> Result<()> {
         let last = first + count - 1;
         if self.function.last_target != Some(self.pc()) {
@@ -143,11 +143,11 @@ impl Compiler<'_> {
         self.emit(Op::LoadNil, first, last, 0).map(drop)
     }
 
-    /// Returns the index of a constant.
+    /// Returns the index of a constant, adding it to the constant table if necessary.
     pub(super) fn constant(&mut self, value: Value) -> Result<i32> {
         let heap = &mut *self.lexer.heap;
         let indexes = self.function.constant_indexes;
-        // Nil cannot be a key.
+        // Nil cannot be a table key, so use the lookup table itself as a stand-in.
         let key = if value.is_nil() { indexes.into() } else { value };
         if let Some(index) = heap.tables[indexes.0].get(key, &heap.strings).as_number() {
             return Ok(index as i32);
@@ -161,7 +161,7 @@ impl Compiler<'_> {
         Ok(index as i32)
     }
 
-    /// Makes sure that `count` registers exist after those in use.
+    /// Ensures that the function's frame has room for `count` registers beyond those in use.
     pub(super) fn need_registers(&mut self, count: usize) -> Result<()> {
         let needed = usize::from(self.function.free_register) + count;
         if needed > REGISTERS_MAX {
@@ -179,7 +179,8 @@ impl Compiler<'_> {
         Ok(first)
     }
 
-    /// Frees the last register in use, unless the operand is a variable or a constant.
+    /// Frees the operand's register if it holds a temporary. Temporaries are freed in stack order, so this frees the
+    /// highest register in use.
     pub(super) fn release(&mut self, operand: Operand) {
         if matches!(operand, Operand::Register(register) if register >= self.function.active) {
             self.function.free_register -= 1;
@@ -219,7 +220,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Brings the next declared variables into scope.
+    /// Brings the next `count` declared variables into scope.
     pub(super) fn activate(&mut self, count: usize) {
         for _ in 0..count {
             self.function.active += 1;
@@ -268,7 +269,8 @@ impl Compiler<'_> {
         Ok(ExprKind::Upvalue(index))
     }
 
-    /// Returns the index of an upvalue of the function at a level of nesting, and adds it if necessary.
+    /// Returns the upvalue index of `capture` in the function at nesting depth `level`, adding the upvalue if
+    /// necessary.
     fn capture(&mut self, level: usize, capture: Capture) -> Result<u8> {
         let prototype = &mut self.enclosing.get_mut(level).unwrap_or(&mut self.function).prototype;
         let count = prototype.captures.len();
@@ -282,14 +284,14 @@ impl Compiler<'_> {
         Ok(count as u8)
     }
 
-    /// Begins a function inside the current one.
+    /// Starts compiling a function nested in the current one.
     pub(super) fn open_function(&mut self, line: u32) -> Result<()> {
         let inner = FunctionState::new(&mut self.lexer, line)?;
         self.enclosing.push(std::mem::replace(&mut self.function, inner));
         Ok(())
     }
 
-    /// Ends a function that [`Compiler::open_function`] has begun, and returns its index among the children.
+    /// Finishes the function started by [`Compiler::open_function`], and returns its index among its parent's children.
     pub(super) fn close_function(&mut self) -> Result<i32> {
         self.finish_function()?;
         let outer = self.enclosing.pop().expect("an opened function has an enclosing one");
@@ -326,7 +328,7 @@ impl Compiler<'_> {
 
 fn specialize(instruction: &mut Instruction, constants: &[Value], strings: &Strings) {
     use Operand::{Constant, Register};
-    /// The bits of a hash that fit into `x`. No table uses more.
+    /// Selects the hash bits that fit in an instruction's `x` field. No table is large enough to need more bits.
     const HASH_MASK: u32 = (1 << 28) - 1;
     let constant = |index: u8| constants[usize::from(index)];
     instruction.op = match (instruction.op, instruction.operand_b(), instruction.operand_c()) {

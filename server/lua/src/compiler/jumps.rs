@@ -1,13 +1,14 @@
 //! Jumps whose targets are not known yet.
 //!
-//! Such jumps form a list: each points to the next, and the last to itself. A jump that follows an
-//! [`Op::TestSet`] carries the tested value along, as `a or b` needs.
+//! Such jumps form a linked list through their offsets: each points to the next, and the last to itself. A jump that
+//! follows an [`Op::TestSet`] *carries a value*: when it is taken, the tested value becomes the result of the
+//! expression, as in `a or b`.
 
 use super::Compiler;
 use crate::code::{Instruction, Op};
 use crate::value::Result;
 
-/// The position of the first jump.
+/// A list of unpatched jumps, represented by the position of the first one. `None` is the empty list.
 pub(super) type JumpList = Option<usize>;
 
 /// The jump offset that marks the end of a list.
@@ -16,7 +17,8 @@ pub(super) const LIST_END: i32 = -1;
 const DISTANCE_MAX: usize = (1 << 17) - 1;
 
 impl Compiler<'_> {
-    /// Emits a jump without a target. Pending jumps to this position are added to its list.
+    /// Emits a jump without a target. Pending jumps to this position join the new jump's list, so that they go directly
+    /// to its eventual target.
     pub(super) fn emit_jump(&mut self) -> Result<usize> {
         let pending = self.function.pending_jumps.take();
         let jump = self.emit_x(Op::Jump, 0, LIST_END)?;
@@ -24,13 +26,13 @@ impl Compiler<'_> {
         Ok(jump)
     }
 
-    /// Emits a test and its jump, and returns the jump.
+    /// Emits a test and its jump, and returns the position of the jump.
     pub(super) fn emit_test(&mut self, test: Instruction) -> Result<usize> {
         self.emit_instruction(test)?;
         self.emit_jump()
     }
 
-    /// Returns the position of the next instruction, which will be the target of a jump.
+    /// Marks the next instruction as a jump target, and returns its position.
     pub(super) fn label(&mut self) -> usize {
         let pc = self.pc();
         self.function.last_target = Some(pc);
@@ -51,7 +53,7 @@ impl Compiler<'_> {
         Ok((distance != LIST_END).then(|| (jump + 1).wrapping_add_signed(distance as isize)))
     }
 
-    /// Returns a list of the jumps of both lists.
+    /// Concatenates two jump lists.
     pub(super) fn join_jumps(&mut self, first: JumpList, second: JumpList) -> Result<JumpList> {
         let (Some(mut last), Some(second)) = (first, second) else { return Ok(first.or(second)) };
         while let Some(next) = self.next_jump(last)? {
@@ -78,8 +80,8 @@ impl Compiler<'_> {
         Ok(false)
     }
 
-    /// Makes a jump store its tested value in `register`, or discard it for `None`. Returns whether the jump carries a
-    /// value.
+    /// Makes a jump store its tested value in `register`, or discard the value if `register` is `None`. Returns whether
+    /// the jump carried a value.
     fn deliver_value(&mut self, jump: usize, register: Option<u8>) -> bool {
         let test = self.test_of(jump);
         if test.op != Op::TestSet {

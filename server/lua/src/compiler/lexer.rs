@@ -8,7 +8,7 @@ use crate::value::{Error, Result, Str};
 use std::fmt;
 use std::rc::Rc;
 
-/// The work charged for reading and compiling one token.
+/// The number of work steps charged to the meter for reading and compiling one token.
 const TOKEN_STEPS: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,7 +71,7 @@ pub(super) enum Token {
     Sign(u8),
     /// A reserved word.
     Word(Word),
-    /// A byte and `=`, such as `<=`.
+    /// A two-character operator ending in `=`, such as `<=`. Holds the first character.
     Comparison(u8),
     Concat,
     Dots,
@@ -110,7 +110,7 @@ pub(super) struct Lexer<'a> {
     rest: &'a [u8],
     pub token: Token,
     lookahead: Option<Token>,
-    /// The text of the last name, number or string, with its delimiters and with escapes replaced.
+    /// The text of the last name, number or string. Delimiters are included, and escape sequences are decoded.
     text: Buffer,
     /// The line at which `rest` begins.
     pub line: u32,
@@ -155,7 +155,7 @@ impl<'a> Lexer<'a> {
         Ok(*self.lookahead.insert(token))
     }
 
-    /// Returns a syntax error in the current line.
+    /// Builds a syntax error for the current line.
     #[cold]
     pub(super) fn error(&mut self, problem: &str, near: Option<Token>) -> Error {
         let mut message = short_source(self.heap.strings.text(self.chunk_name), true);
@@ -199,7 +199,7 @@ impl<'a> Lexer<'a> {
         taken
     }
 
-    /// Moves bytes to the text of the token.
+    /// Consumes `len` bytes of source, and appends them to the token's text.
     fn keep(&mut self, len: usize) -> Result<()> {
         let taken = self.take(len);
         self.text.extend(taken)
@@ -298,7 +298,8 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// Requires: a backslash and another byte follow.
+    /// Reads an escape sequence, and returns the byte that it represents. Requires: the unread source starts with a
+    /// backslash and at least one more byte.
     fn read_escape(&mut self) -> Result<u8> {
         self.take(1);
         if self.skip_newline() {
@@ -321,7 +322,7 @@ impl<'a> Lexer<'a> {
         })
     }
 
-    /// Returns the text without its delimiters.
+    /// Creates a string token from `self.text`, stripping the delimiters.
     fn string_token(&mut self, delimiter_len: usize) -> Result<Token> {
         self.heap
             .strings

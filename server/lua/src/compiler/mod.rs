@@ -1,7 +1,7 @@
 //! Compiles source code in one pass.
 //!
 //! The parser ([`statements`], [`expressions`]) emits instructions as it reads tokens. It keeps an expression as an
-//! [`operands::Expr`] until it knows where the value is needed. The collector does not run meanwhile.
+//! [`operands::Expr`] until it knows where the value is needed. The garbage collector does not run during compilation.
 
 mod lexer;
 mod function;
@@ -31,7 +31,7 @@ struct Compiler<'a> {
     depth: usize,
 }
 
-/// Compiles a chunk. `depth` is the current nesting of native calls.
+/// Compiles a chunk. `depth` is the current nesting depth of native calls.
 pub(crate) fn compile(
     source: &[u8],
     name: &[u8],
@@ -51,8 +51,8 @@ pub(crate) fn compile(
     Ok(Rc::new(compiler.function.prototype))
 }
 
-/// Returns the bytes before the first NUL, as C would see them. The length is capped to bound the time spent on names
-/// and messages.
+/// Returns the bytes before the first NUL, treating `text` as a C string. The length is capped to bound the time spent
+/// on huge names and messages.
 pub(crate) fn until_nul(text: &[u8]) -> &[u8] {
     let text = &text[..text.len().min(32 * CHUNK_LEN)];
     &text[..memchr::memchr(0, text).unwrap_or(text.len())]
@@ -96,7 +96,8 @@ impl Compiler<'_> {
         self.lexer.advance()
     }
 
-    /// Consumes `closing`, which must match the `opening` token on `line`.
+    /// Consumes the token `closing`, or fails. `opening` and `line` identify the matching opening token for the error
+    /// message.
     fn expect_closing(&mut self, closing: Token, opening: Token, line: u32) -> Result<()> {
         if self.token() != closing && line != self.lexer.line {
             return self.fail(&format!("'{closing}' expected (to close '{opening}' at line {line})"));
@@ -115,7 +116,7 @@ impl Compiler<'_> {
         Err(self.lexer.error(problem, Some(self.token())))
     }
 
-    /// Goes one level deeper. The caller decrements `depth` when it is done.
+    /// Increments the nesting depth, and fails if it exceeds the limit. The caller decrements `depth` when it is done.
     fn descend(&mut self) -> Result<()> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {

@@ -5,7 +5,7 @@ use super::jumps::JumpList;
 use crate::code::{Instruction, Op, Operand};
 use crate::value::{Result, Value};
 
-/// Where the value of an expression is.
+/// The kind of an expression, and the location of its value.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum ExprKind {
     /// An empty list of expressions.
@@ -23,7 +23,7 @@ pub(super) enum ExprKind {
         table: u8,
         key: Operand,
     },
-    /// True if the jump at this position is taken.
+    /// A comparison, which is true if the jump at this position is taken.
     Condition(usize),
     /// The result of the instruction at this position. Its destination register `a` has not been assigned yet.
     Result(usize),
@@ -37,7 +37,7 @@ pub(super) enum ExprKind {
 #[derive(Clone, Copy)]
 pub(super) struct Expr {
     pub place: ExprKind,
-    /// The jumps that leave the expression early because it is true.
+    /// The short-circuit jumps taken when the expression is true.
     pub if_true: JumpList,
     pub if_false: JumpList,
 }
@@ -135,8 +135,8 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Like [`Compiler::load_into`], but picks the register. It is released immediately, so only the next instruction
-    /// may read it.
+    /// Like [`Compiler::load_into`], but chooses the register and returns it. A temporary register is released
+    /// immediately, so only the next instruction may read it.
     pub(super) fn load_for_test(&mut self, expr: &mut Expr) -> Result<u8> {
         let register = match expr.place {
             ExprKind::Register(register) => register,
@@ -195,7 +195,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Turns the expression into one value without jumps.
+    /// Reduces the expression to a single value with no unpatched jumps.
     pub(super) fn settle(&mut self, expr: &mut Expr) -> Result<()> {
         if expr.has_jumps() { self.put_into_any(expr).map(drop) } else { self.read(expr) }
     }
@@ -219,7 +219,8 @@ impl Compiler<'_> {
         }
     }
 
-    /// Assigns a value. Requires: `variable` is a variable or a field.
+    /// Emits an assignment of `value` to `variable`. Requires: `variable` is a local, an upvalue, a global or a table
+    /// field.
     pub(super) fn store(&mut self, variable: ExprKind, value: &mut Expr) -> Result<()> {
         let instruction = match variable {
             ExprKind::Local(register) => {

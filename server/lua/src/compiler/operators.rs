@@ -7,7 +7,7 @@ use super::operands::{Expr, ExprKind};
 use crate::code::{Instruction, Op};
 use crate::value::Result;
 
-/// How tightly `not`, `-` and `#` bind.
+/// The precedence of the unary operators `not`, `-` and `#`.
 pub(super) const UNARY_PRIORITY: u8 = 8;
 
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ pub(super) enum BinaryOp {
 }
 
 impl BinaryOp {
-    /// Returns the operator of a token, and how tightly it binds to the left and to the right.
+    /// Returns the binary operator for a token, with its left and right precedence.
     pub(super) fn of(token: Token) -> Option<(BinaryOp, u8, u8)> {
         Some(match token {
             Token::Sign(b'^') => (BinaryOp::Arithmetic(Op::Pow), 10, 9),
@@ -64,7 +64,7 @@ impl Compiler<'_> {
         self.emit_test(Instruction::new(Op::TestSet, u8::MAX, register, truth.into())).map(Some)
     }
 
-    /// Continues with the next instruction if the expression is true, and jumps otherwise.
+    /// Emits code that falls through if the expression is true, and jumps otherwise.
     pub(super) fn continue_if_true(&mut self, expr: &mut Expr) -> Result<()> {
         self.read(expr)?;
         let jump = match expr.place {
@@ -163,7 +163,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// One instruction concatenates all operands of `a .. b .. c`.
+    /// Emits a concatenation. A chain such as `a .. b .. c` is merged into a single instruction.
     fn concat(&mut self, left: &mut Expr, right: &mut Expr) -> Result<ExprKind> {
         self.settle(right)?;
         let first = self.put_into_any(left)?;

@@ -208,7 +208,7 @@ impl Compiler<'_> {
         let (last, values) = self.expression_list()?;
         self.adjust_values(last, values, 3)?;
         self.need_registers(3)?;
-        // Surplus values are dropped.
+        // Discard any values beyond the iterator, the state and the control variable.
         self.function.free_register = base + 3;
         self.activate(3);
         self.expect(DO)?;
@@ -240,7 +240,8 @@ impl Compiler<'_> {
         Ok(count)
     }
 
-    /// Puts the last of `count` expressions into registers, so that there are at least `wanted` values.
+    /// Loads `last`, the final expression in a list of `count`, so that the list fills at least `wanted` registers. A
+    /// call or `...` is expanded to supply the missing values. Any other expression is followed by nils.
     fn adjust_values(&mut self, mut last: Expr, count: usize, wanted: usize) -> Result<()> {
         let missing = wanted.saturating_sub(count);
         if last.is_multiple() {
@@ -374,7 +375,8 @@ impl Compiler<'_> {
         }
     }
 
-    /// Redirects earlier targets to a copy of `variable`, which the same statement overwrites, as in `t[i], i = 1, 2`.
+    /// Handles a multiple assignment that overwrites a local used by an earlier target, as in `t[i], i = 1, 2`. Copies
+    /// `variable` to a temporary register, and makes those targets use the copy.
     fn preserve(&mut self, variable: u8, targets: &mut [ExprKind]) -> Result<()> {
         let copy = self.function.free_register;
         let mut is_used = false;

@@ -40,7 +40,7 @@ mod shortcuts {
     }
 
     pub(super) fn fold(args: &[Cell<Value>], f: impl Fn(u32, u32) -> u32) -> Option<u32> {
-        // Calls with more arguments take the slow path, which meters the work.
+        // Calls with more arguments than this take the slow path, which accounts for the work done.
         const ARGS_MAX: usize = 8;
         let (first, others) = args.split_first().filter(|_| args.len() <= ARGS_MAX)?;
         others.iter().try_fold(bits(first)?, |result, arg| Some(f(result, bits(arg)?)))
@@ -59,7 +59,7 @@ fn unary(lua: &mut Lua, f: impl Fn(u32) -> u32) -> Result<usize> {
 
 fn fold(lua: &mut Lua, f: impl Fn(u32, u32) -> u32) -> Result<usize> {
     let mut bits = low_bits(lua, 1)?;
-    // Check arguments in the same order as LuaBitOp, so that errors name the same one.
+    // Check arguments in the same order as LuaBitOp, so that an error names the same argument.
     for n in (2..lua.arg_count() + 1).rev() {
         bits = f(bits, low_bits(lua, n)?);
     }
@@ -77,7 +77,8 @@ fn low_bits(lua: &mut Lua, n: usize) -> Result<u32> {
     lua.check_number(n).map(bits_of)
 }
 
-/// Adding 2^52 + 2^51 moves the low 32 bits of a number to the low bits of the double.
+/// Rounds a number to an integer, and returns its low 32 bits. Adding 2^52 + 2^51 places that integer in the low bits
+/// of the double's mantissa.
 #[inline]
 fn bits_of(number: f64) -> u32 {
     (number + 6_755_399_441_055_744.0).to_bits() as u32
@@ -88,7 +89,7 @@ fn signed(bits: u32) -> Value {
     f64::from(bits as i32).into()
 }
 
-/// Formats up to eight of the lowest hex digits. A negative digit count selects upper case.
+/// `bit.tohex`: formats the low-order hex digits of a number, at most eight. A negative digit count selects uppercase.
 fn tohex(lua: &mut Lua) -> Result<usize> {
     let bits = low_bits(lua, 1)?;
     let digits = if lua.arg_count() < 2 { 8 } else { low_bits(lua, 2)? as i32 };

@@ -1,10 +1,10 @@
-//! `cmsgpack`: MessagePack, compatible with lua-cmsgpack 0.4. That includes which tables are arrays, which numbers are
-//! integers, the nesting limit, and how multi-object streams are returned.
+//! `cmsgpack`: MessagePack encoding and decoding. It matches lua-cmsgpack 0.4, including which tables are encoded as
+//! arrays, which numbers are encoded as integers, the nesting limit, and how multi-object streams are returned.
 
 use super::{DEPTH_MAX, IntegerKeys, list_for, set_text};
 use crate::{Buffer, Lua, Result, Table, Value, View};
 
-/// Tables that are nested deeper are packed as nil.
+/// The maximum nesting depth when packing. More deeply nested tables are packed as nil.
 const NESTING_MAX: usize = 16;
 
 pub(super) fn library(lua: &mut Lua) -> Result<Table> {
@@ -52,7 +52,7 @@ fn encode(lua: &Lua, out: &mut Buffer, value: Value, depth: usize) -> Result<()>
     }
 }
 
-/// Encodes a table as an array if its keys are the numbers from 1 to the number of keys, or if it is empty.
+/// Encodes a table as an array if it is empty or its keys are exactly 1 to n, and as a map otherwise.
 fn encode_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Result<()> {
     if let Some(IntegerKeys { count, .. }) =
         IntegerKeys::of(lua, table)?.filter(|keys| keys.max == keys.count as f64)
@@ -81,7 +81,8 @@ fn tagged<const N: usize>(out: &mut Buffer, tag: u8, bytes: [u8; N]) -> Result<(
     out.extend(&bytes)
 }
 
-/// Appends the header of an array or map. Its length has 4, 16 or 32 bits.
+/// Appends the header of an array or map, encoding `len` in 4, 16 or 32 bits. `small` and `wide` are the type tags for
+/// the 4-bit and 16-bit forms.
 fn encode_head(out: &mut Buffer, len: usize, small: u8, wide: u8) -> Result<()> {
     match len {
         0..=15 => out.push(small | len as u8),
@@ -132,7 +133,7 @@ fn encode_integer(out: &mut Buffer, n: i64) -> Result<()> {
 /// Otherwise, returns the offset of the next object (-1 at the end of the input), followed by up to `limit` objects.
 fn unpack(lua: &mut Lua, limit: i64, offset: i64) -> Result<usize> {
     let text = lua.check_text(1)?;
-    // Errors show the offset as an `int` in C.
+    // Truncate the offset for error messages, because lua-cmsgpack prints it as a C `int`.
     let shown = offset as i32;
     let len = text.len();
     if offset < 0 || limit < 0 {

@@ -1,7 +1,8 @@
 //! Redis' additions to Lua, other than the `redis` table: the bit, cjson, cmsgpack and struct libraries, and
 //! replacements for `pcall` and `math.random`. Results and errors match the C implementations.
 //!
-//! These libraries never call Lua code, so the collector cannot run inside them, and values need no rooting.
+//! The four libraries never call Lua code, so the garbage collector cannot run inside them, and their values need no
+//! rooting.
 
 mod bit;
 mod cjson;
@@ -17,7 +18,8 @@ pub use random::share_random_seed;
 use crate::{Lua, Result, Table, Value};
 use std::rc::Rc;
 
-/// The maximum nesting of the tables that are encoded or decoded. In C, the size of Lua's stack limits it.
+/// The maximum nesting depth of encoded or decoded tables. The C libraries are limited by the size of Lua's stack
+/// instead.
 const DEPTH_MAX: usize = 1000;
 
 /// Adds the extensions to the globals. Returns the settings of the table `cjson`.
@@ -40,7 +42,8 @@ pub fn open(lua: &mut Lua) -> Result<Rc<CjsonSettings>> {
     Ok(settings)
 }
 
-/// Like Lua's `pcall`, but returns the `err` field of an error table, which is what failed commands raise.
+/// Like Lua's `pcall`, but if the error is a table with an `err` field, returns that field in place of the table.
+/// Failed Redis commands raise such tables.
 fn pcall(lua: &mut Lua) -> Result<usize> {
     let count = crate::library::base::pcall(lua)?;
     let status = lua.at(lua.top() - count);
@@ -62,7 +65,7 @@ pub fn list_for(lua: &mut Lua, len: usize) -> Result<Table> {
     lua.table(if len == 0 { 0 } else { len.next_power_of_two() }, 0)
 }
 
-/// Sets a field of a table to a text.
+/// Sets `table[name]` to the string `text`.
 pub fn set_text(lua: &mut Lua, table: Table, name: &str, text: impl AsRef<[u8]>) -> Result<()> {
     let text = lua.string(text.as_ref())?;
     lua.set_field(table, name, text)
@@ -75,7 +78,7 @@ struct IntegerKeys {
 }
 
 impl IntegerKeys {
-    /// Returns `None` if the table has other keys.
+    /// Summarizes the keys of `table`. Returns `None` if any key is not a positive integer.
     fn of(lua: &Lua, table: Table) -> Result<Option<IntegerKeys>> {
         let mut indices = IntegerKeys { max: 0.0, count: 0 };
         let mut cursor = 0;

@@ -1,5 +1,5 @@
-//! math.random. It is the 48-bit linear congruential generator of drand48, so a seed gives the same numbers
-//! everywhere.
+//! `math.random` and `math.randomseed`. They use the same 48-bit linear congruential generator as `drand48`, so a given
+//! seed produces the same numbers on every platform.
 //!
 //! All Lua states and threads share one sequence. A script that sets a seed switches to a private sequence, so that
 //! other threads cannot consume its numbers. When the script ends, that sequence becomes the shared one.
@@ -8,10 +8,10 @@ use crate::{Lua, Result};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Random numbers are smaller than this.
+/// The exclusive upper bound of the random integer that `math.random` scales to its result.
 const RANDOM_END: i64 = i32::MAX as i64;
 
-/// The state of the shared sequence. Its initial value is that of an unseeded drand48.
+/// The state of the shared sequence. It starts with the same value as an unseeded `drand48`.
 static COMMON: AtomicU64 = AtomicU64::new(0x1234_abcd_330e);
 
 thread_local! {
@@ -19,7 +19,7 @@ thread_local! {
     static SEEDED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// If this thread's last script set a seed, makes its sequence the shared one.
+/// If the last script on this thread set a seed, replaces the shared sequence with that script's private sequence.
 #[inline]
 pub fn share_random_seed() {
     if let Some(state) = SEEDED.take() {
@@ -46,7 +46,7 @@ fn next() -> i64 {
     (step(before) >> 17) as i64
 }
 
-/// math.random
+/// `math.random([m [, n]])`
 pub(super) fn random(lua: &mut Lua) -> Result<usize> {
     let fraction = (next() % RANDOM_END) as f64 / RANDOM_END as f64;
     let (lower, upper) = match lua.arg_count() {
@@ -62,7 +62,7 @@ pub(super) fn random(lua: &mut Lua) -> Result<usize> {
     lua.return_value((fraction * f64::from(span)).floor() + f64::from(lower))
 }
 
-/// math.randomseed
+/// `math.randomseed(seed)`
 pub(super) fn randomseed(lua: &mut Lua) -> Result<usize> {
     seed(lua.check_int(1)?);
     Ok(0)

@@ -53,7 +53,7 @@ impl Format {
         Ok(number.unwrap_or(default))
     }
 
-    /// Returns the size of an option in bytes; 0 if it has none.
+    /// Returns the size in bytes of the value that a format option describes, or 0 if there is no fixed size.
     fn size(&mut self, lua: &mut Lua, option: u8) -> Result<usize> {
         Ok(match option {
             b'B' | b'b' | b'x' => 1,
@@ -121,7 +121,8 @@ fn pack(lua: &mut Lua) -> Result<usize> {
         out.fill(0, format.padding(out.len(), option, size))?;
         arg += usize::from(is_integer(option) || matches!(option, b'f' | b'd' | b'c' | b's'));
         if arg > lua.arg_count() {
-            // The C library pushes a nil after the arguments, so its error says "got nil".
+            // Report "got nil" rather than "got no value" to match the C library, which pushes a nil after the
+            // arguments.
             let expected = if matches!(option, b'c' | b's') { "string" } else { "number" };
             return Err(lua.arg_error(arg, &format!("{expected} expected, got nil")));
         }
@@ -135,7 +136,7 @@ fn pack(lua: &mut Lua) -> Result<usize> {
             b'c' | b's' => {
                 let text = lua.check_text(arg)?;
                 let len = if size == 0 { text.len() } else { size };
-                // The C library reports the next argument's number here.
+                // `arg + 1` is deliberate: the C library's error also names the next argument.
                 out.extend(text.get(..len).ok_or_else(|| lua.arg_error(arg + 1, "string too short"))?)?;
                 out.fill(0, usize::from(option == b's'))?;
             }
@@ -145,7 +146,8 @@ fn pack(lua: &mut Lua) -> Result<usize> {
     lua.return_buffer(out)
 }
 
-/// Converts a number like a cast in C on x86-64. A number that does not fit becomes 0.
+/// Converts a number to `u64` as a C cast does on x86-64. Negative numbers wrap around, and numbers of 2^64 or more
+/// become 0.
 fn to_unsigned(n: f64) -> u64 {
     const HIGHEST_BIT: u64 = 1 << 63;
     if n >= HIGHEST_BIT as f64 {
@@ -155,7 +157,7 @@ fn to_unsigned(n: f64) -> u64 {
     }
 }
 
-/// Appends the low bytes of a number. Beyond 64 bits, they are zero.
+/// Appends a number as an integer of `size` bytes. The integer is zero-extended if `size` is more than 8.
 fn put_integer(out: &mut Buffer, number: f64, size: usize, big_endian: bool) -> Result<()> {
     let mut bytes = [0; INTEGER_MAX];
     bytes[..8].copy_from_slice(&to_unsigned(number).to_le_bytes());
@@ -165,7 +167,7 @@ fn put_integer(out: &mut Buffer, number: f64, size: usize, big_endian: bool) -> 
     out.extend(&bytes[..size])
 }
 
-/// Returns the low 64 bits of a number.
+/// Decodes `bytes` as an unsigned integer, keeping only the low 64 bits.
 fn get_bits(bytes: &[u8], big_endian: bool) -> u64 {
     let append = |bits: u64, &byte: &u8| bits << 8 | u64::from(byte);
     if big_endian { bytes.iter().fold(0, append) } else { bytes.iter().rfold(0, append) }
@@ -181,7 +183,7 @@ fn get_integer(bytes: &[u8], is_signed: bool, big_endian: bool) -> f64 {
     if !is_signed {
         return bits as f64;
     }
-    // The shift is taken modulo 64, as on x86-64.
+    // Sign-extend the value. The shift count wraps modulo 64 to match the C library on x86-64.
     let mask = u64::MAX.wrapping_shl((bytes.len() as u32 * 8).wrapping_sub(1));
     if bits & mask != 0 {
         bits |= mask;
@@ -189,7 +191,7 @@ fn get_integer(bytes: &[u8], is_signed: bool, big_endian: bool) -> f64 {
     bits as i64 as f64
 }
 
-/// Returns `len` bytes of the data.
+/// Returns the `len` bytes at `position`, or an error if `data` is too short.
 fn take<'a>(lua: &mut Lua, data: &'a [u8], position: usize, len: usize) -> Result<&'a [u8]> {
     let bytes = data.get(position..).and_then(|rest| rest.get(..len));
     bytes.ok_or_else(|| lua.arg_error(2, "data string too short"))
@@ -213,7 +215,7 @@ fn unpack(lua: &mut Lua) -> Result<usize> {
     if start == 0 {
         return Err(lua.arg_error(3, "offset must be 1 or greater"));
     }
-    // A negative offset becomes a very large one.
+    // A negative offset wraps around to a huge position, which fails the bounds check in `take`.
     let mut position = start.wrapping_sub(1) as usize;
     let mut results = lua.buffer_of::<Value>();
     while let Some((option, mut size)) = format.next(lua)? {

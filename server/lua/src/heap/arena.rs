@@ -4,10 +4,10 @@ use crate::meter::Meter;
 use crate::value::{Error, Result};
 use std::ops::{Index, IndexMut};
 
-/// The number of slots per block, which equals the bits in one bitmap word.
+/// The number of slots per block, chosen so that one `u64` bitmap covers a block.
 const BLOCK_SLOTS: usize = 64;
 
-/// This many empty blocks stay allocated after a collection.
+/// The maximum number of trailing empty blocks that stay allocated after a garbage collection.
 const SPARE_BLOCKS: usize = 128;
 
 /// Objects addressed by index. They are stored in blocks, so growing never moves them. Free slots hold `T::default()`.
@@ -15,7 +15,7 @@ pub(crate) struct Arena<T> {
     blocks: Vec<Box<[T; BLOCK_SLOTS]>>,
     used: Vec<u64>,
     marked: Vec<u64>,
-    /// The blocks before this one are full.
+    /// The index of the first block that may have a free slot.
     first_free: usize,
 }
 
@@ -26,7 +26,7 @@ impl<T: Default> Arena<T> {
         Arena { blocks: Vec::new(), used: Vec::new(), marked: Vec::new(), first_free: 0 }
     }
 
-    /// Occupies a slot, and returns its index and the default object in it.
+    /// Allocates a slot, and returns its index and its default-initialized object.
     #[inline]
     pub(crate) fn allocate(&mut self, meter: &Meter) -> Result<(u32, &mut T)> {
         if self.used.get(self.first_free).is_none_or(|&word| word == u64::MAX) {
@@ -52,7 +52,8 @@ impl<T: Default> Arena<T> {
         }
         meter.reserve(Self::BLOCK_BYTES)?;
         meter.spend(BLOCK_SLOTS);
-        // Slots count toward the GC threshold only when they are occupied, so offset this block's size.
+        // Raise the GC threshold by the new block's size, because slots should count toward the threshold only once
+        // they are occupied.
         meter.threshold_bytes.set(meter.threshold_bytes.get().saturating_add(Self::BLOCK_BYTES));
         self.blocks.push(Box::new(std::array::from_fn(|_| T::default())));
         self.used.push(0);
@@ -78,7 +79,8 @@ impl<T: Default> Arena<T> {
         self.marked[index as usize / BLOCK_SLOTS] & 1 << (index as usize % BLOCK_SLOTS) != 0
     }
 
-    /// Frees unmarked objects. `forget` is called for each one, and returns the heap bytes that it owned.
+    /// Frees unmarked objects. `forget` is called on each object before it is freed, and must return the size in bytes
+    /// of the object's own allocations.
     pub(crate) fn sweep(&mut self, meter: &Meter, mut forget: impl FnMut(u32, &T) -> usize) -> Result<()> {
         self.first_free = 0;
         for (number, block) in self.blocks.iter_mut().enumerate() {
@@ -107,7 +109,7 @@ impl<T: Default> Arena<T> {
         Ok(())
     }
 
-    /// Returns the memory of the free slots.
+    /// Returns the total size of the free slots in bytes.
     pub(crate) fn free_bytes(&self, meter: &Meter) -> usize {
         meter.spend(self.used.len());
         self.used.iter().map(|word| word.count_zeros() as usize).sum::<usize>() * size_of::<T>()

@@ -19,12 +19,13 @@ struct Weakness {
     values: bool,
 }
 
-/// The number of table entries traced at a time, which keeps the work list short.
+/// The maximum number of table entries traced at a time. Tracing large tables in batches keeps the work list short.
 const ENTRIES_PER_VISIT: usize = 1024;
 
 struct Marker<'a> {
     heap: &'a mut Heap,
-    /// The work list: marked objects that have not been traced yet, with the entry at which to resume for a table.
+    /// The work list of marked objects that are not fully traced yet. For a table, the number is the index of the next
+    /// entry to trace.
     pending: Vec<(Value, usize)>,
     weak: Vec<(Table, Weakness)>,
 }
@@ -224,7 +225,8 @@ impl Marker<'_> {
         }
     }
 
-    /// The parser limits the depth of this recursion.
+    /// Marks the objects referenced by a prototype and its nested prototypes. The parser's nesting limit bounds the
+    /// recursion depth.
     fn visit_prototype(&mut self, prototype: &Prototype) -> Result<()> {
         if prototype.marked_in.replace(self.heap.collections) == self.heap.collections {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The objects of a Lua state, and their collector.
+//! The heap of a Lua state: its objects and the garbage collector.
 
 pub(crate) mod arena;
 pub(crate) mod string_hash;
@@ -72,7 +72,7 @@ pub(crate) struct PermanentObjects {
     events: [(Value, u32); EVENT_NAMES.len()],
     pub type_names: [Value; TYPE_NAMES.len()],
     pub string_metatable: Table,
-    /// The value of a memory error.
+    /// The preallocated message for out-of-memory errors.
     pub out_of_memory: Value,
     /// The iterators of `pairs` and `ipairs`, which `for` loops recognize and run inline.
     pub next_entry: Value,
@@ -93,7 +93,7 @@ pub(crate) struct Heap {
 }
 
 impl Heap {
-    /// Returns a heap, and the stack of its main thread.
+    /// Creates a heap and the stack for its main Lua thread.
     pub(crate) fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<(Heap, Stack)> {
         let mut heap = Heap {
             strings: Strings::new(seed, string_hash, meter)?,
@@ -137,7 +137,7 @@ impl Heap {
         Ok(Function(function))
     }
 
-    /// Returns a suspended coroutine that will call `function`.
+    /// Creates a suspended coroutine that calls `function` when first resumed.
     pub(crate) fn new_thread(&mut self, function: Function, globals: Table) -> Result<Thread> {
         let (thread, slot) = self.threads.allocate(&self.meter)?;
         let mut stack = Stack::new(Thread(thread), globals, &self.meter);
@@ -159,7 +159,7 @@ impl Heap {
         self.fixed.handler(&self.tables[metatable.0], event, &self.strings)
     }
 
-    /// Returns the memory of all objects, including garbage.
+    /// Returns the total size of all objects in bytes, including uncollected garbage.
     pub(crate) fn occupied_bytes(&self) -> usize {
         let free = self.strings.arena.free_bytes(&self.meter)
             + self.tables.free_bytes(&self.meter)
@@ -171,7 +171,8 @@ impl Heap {
 
     /// Schedules the next collection for when the live size has doubled, or sooner near the memory limit.
     pub(crate) fn schedule_collection(&self) {
-        /// Small enough that short scripts mostly collect their own garbage, and that the heap stays in the CPU cache.
+        /// The minimum heap growth between collections. It is small enough that short scripts mostly collect their own
+        /// garbage, and that the heap stays in the CPU cache.
         const GROWTH_MIN_BYTES: usize = 256 << 10;
         let used = self.meter.used_bytes();
         let limit = self.meter.limit_bytes.get();

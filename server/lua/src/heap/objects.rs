@@ -9,7 +9,7 @@ use crate::value::{Result, Table, Thread, Value};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// A function in Rust. It pushes its results and returns their number.
+/// A function implemented in Rust. It pushes its results and returns how many it pushed.
 pub(crate) type Native = Rc<dyn Fn(&mut Lua) -> Result<usize>>;
 
 /// A fast path that computes a native function's single result for common arguments. It needs no call frame, so the
@@ -27,7 +27,7 @@ pub(crate) enum FunctionData {
     #[default]
     Free,
     Lua(Closure),
-    /// `state` holds values that the function keeps between its calls.
+    /// A function implemented in Rust. `state` holds values that persist between calls.
     Native {
         body: Native,
         state: Box<[Value]>,
@@ -46,14 +46,14 @@ impl FunctionData {
             FunctionData::Free => 0,
             FunctionData::Lua(closure) => size_of_val(&*closure.upvalues),
             FunctionData::Native { body, state, .. } => {
-                // An `Rc` has two counters.
+                // The two extra words are the `Rc`'s reference counts.
                 size_of_val(&**body) + 2 * size_of::<usize>() + size_of_val(&**state)
             }
         }
     }
 }
 
-/// A local variable that a closure uses.
+/// A local variable captured by a closure. It is open while the variable is still on a stack, and closed afterward.
 #[derive(Clone, Copy)]
 pub(crate) enum Upvalue {
     Open { thread: Thread, position: u32 },
@@ -66,6 +66,8 @@ impl Default for Upvalue {
     }
 }
 
+/// The lifecycle state of a coroutine.
+///
 /// ```text
 /// Suspended ◀── yield, resume ──▶ Active ── return, error ──▶ Dead
 /// ```
@@ -80,7 +82,7 @@ pub(crate) enum Status {
 
 #[derive(Default)]
 pub(crate) struct Coroutine {
-    /// `None` while the coroutine runs, and when it is dead.
+    /// The saved stack, or `None` if the coroutine is running or dead.
     pub stack: Option<Box<Stack>>,
     pub status: Status,
 }

@@ -1,4 +1,4 @@
-//! Values that the host keeps alive.
+//! GC roots: values that the host protects from garbage collection.
 
 use crate::value::Value;
 use std::cell::RefCell;
@@ -10,7 +10,7 @@ pub(crate) struct Roots {
     free: Vec<usize>,
 }
 
-/// Keeps a value alive until it is dropped.
+/// Protects a value from garbage collection until the `Root` is dropped.
 pub struct Root {
     value: Value,
     index: usize,

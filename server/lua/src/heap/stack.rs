@@ -22,17 +22,17 @@ pub(crate) enum Caller {
 #[repr(align(16))]
 pub(crate) struct Frame {
     pub function: Function,
-    /// The position of the function on the stack, where the results go.
+    /// The stack position of the called function. On return, the results are stored starting here.
     pub start: u32,
     /// The position of the first register or argument.
     pub base: u32,
     /// The position after the last register or argument.
     pub end: u32,
-    /// The next instruction.
+    /// The index of the next instruction to execute.
     pub pc: u32,
     /// The number of frames that this one has replaced through tail calls.
     pub tail_calls: u32,
-    /// The number of results that the caller takes; `None` for all.
+    /// The number of results that the caller expects, or `None` if it accepts any number.
     pub wanted: Option<u8>,
     pub caller: Caller,
 }
@@ -50,7 +50,7 @@ pub(crate) struct Stack {
     /// a variable number of values.
     pub top: usize,
     pub frames: Buffer<Frame>,
-    /// In ascending order of position.
+    /// The open upvalues, sorted by ascending stack position.
     pub open: Buffer<OpenUpvalue>,
     pub globals: Table,
     pub thread: Thread,
@@ -95,7 +95,7 @@ impl Stack {
         self.frames.last_mut().expect("a running function has a frame")
     }
 
-    /// Returns the upvalue for a position, and creates it if necessary.
+    /// Returns the open upvalue for a stack position, creating it if necessary.
     pub(crate) fn upvalue_at(
         &mut self,
         position: u32,
@@ -122,8 +122,8 @@ impl Stack {
         close_upvalues(&mut self.open, from, upvalues, |position| self.values[position]);
     }
 
-    /// Clears stale values above the top, whose objects may be collected, and releases excess capacity after deep
-    /// recursion.
+    /// Clears stale values above the top, because the objects they refer to may be about to be freed. Also releases
+    /// excess capacity left by deep recursion.
     pub(crate) fn trim(&mut self) {
         let needed = self.top + WINDOW;
         if self.values.len() > needed {
@@ -137,7 +137,7 @@ impl Stack {
     }
 }
 
-/// Closes the open upvalues from a position on. `value_at` reads the stack.
+/// Closes the open upvalues at or above stack position `from`. `value_at` returns the value at a stack position.
 #[inline]
 pub(crate) fn close_upvalues(
     open: &mut Buffer<OpenUpvalue>,

@@ -1,4 +1,4 @@
-//! The hash functions that place strings in tables, and so decide the order of `pairs`.
+//! The hash functions for string keys in Lua tables. They determine the iteration order of `pairs`.
 
 /// The hash function for the strings of a Lua state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -6,7 +6,7 @@ pub enum StringHash {
     /// The Lua 5.1 hash, applied to all bytes.
     #[default]
     Redis,
-    /// MurmurHash3 with 32 bits, and the length as its seed.
+    /// 32-bit MurmurHash3, seeded with the string's length.
     Valkey,
 }
 

@@ -17,7 +17,8 @@ use std::rc::Rc;
 
 const INLINE_BYTES: usize = 22;
 
-/// Longer strings use their seeded hash in tables, because Lua's hash would take too long.
+/// The maximum string length for Lua's hash. Tables use the seeded hash for longer strings, because computing Lua's
+/// hash would take too long.
 const LUA_HASH_MAX_BYTES: usize = 256 << 10;
 
 const INDEX_MIN_LEN: usize = 1024;
@@ -30,12 +31,12 @@ pub struct Text(Storage);
 enum Storage {
     Inline(u8, [u8; INLINE_BYTES]),
     Shared(Rc<[u8]>),
-    /// A long string stays in the buffer in which it was built.
+    /// A long string, kept in the buffer where it was built to avoid a copy.
     Built(Rc<Buffer>),
 }
 
 impl Text {
-    /// Returns a text that belongs to no Lua state.
+    /// Copies `bytes` into a new `Text`, without interning it or counting its memory.
     #[inline]
     pub(crate) fn new(bytes: &[u8]) -> Text {
         if bytes.len() > INLINE_BYTES {
@@ -47,7 +48,7 @@ impl Text {
     }
 }
 
-/// Returns the memory that [`Text::new`] allocates.
+/// Returns the number of bytes that [`Text::new`] allocates for a string of length `len`.
 #[inline]
 fn allocated_bytes(len: usize) -> usize {
     if len > INLINE_BYTES { len + 2 * size_of::<usize>() } else { 0 }
@@ -98,7 +99,7 @@ impl Bucket {
 
 pub(crate) struct Strings {
     pub arena: Arena<Entry>,
-    /// A hash table with linear probing, which is at most half full.
+    /// The intern table. It uses linear probing, and is kept at most half full.
     index: Vec<Bucket>,
     count: usize,
     seed: u64,
@@ -250,7 +251,7 @@ impl Strings {
         self.hash_piece(self.seed, &key.bits().to_le_bytes()) as u32
     }
 
-    /// Frees the strings without a mark.
+    /// Frees the strings that the garbage collector has not marked as reachable.
     pub(crate) fn sweep(&mut self) -> Result<()> {
         let before = self.count;
         self.arena.sweep(&self.meter, |string, entry| {
@@ -265,8 +266,8 @@ impl Strings {
                 }
             }
         })?;
-        // Keep the capacity that was needed before this collection, unless it is huge. It will probably be needed
-        // again.
+        // When shrinking the intern table, leave room for the strings just freed, up to a limit. That capacity will
+        // probably be needed again.
         let expected = before.min(self.count + CHUNK_LEN);
         let len = (expected * 4).next_power_of_two().max(INDEX_MIN_LEN);
         if len * 2 < self.index.len() && self.meter.reserve(len * size_of::<Bucket>()).is_ok() {
@@ -307,7 +308,7 @@ fn remove(index: &mut [Bucket], bucket: Bucket) {
     index[gap] = Bucket::EMPTY;
 }
 
-/// Compares two texts by their bytes.
+/// Compares two byte strings lexicographically, charging the work to `meter`.
 pub(crate) fn compare(meter: &Meter, left: &[u8], right: &[u8]) -> Result<Ordering> {
     for (left, right) in left.chunks(CHUNK_LEN).zip(right.chunks(CHUNK_LEN)) {
         meter.charge(1 + left.len() / BYTES_PER_STEP)?;

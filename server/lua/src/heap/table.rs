@@ -4,8 +4,8 @@
 //! same *main position* form a chain that starts there. Sizes and positions match Lua 5.1, because scripts can observe
 //! them through `pairs` order and the length of a table with holes.
 //!
-//! Lua's hashes have no seed, so keys can be chosen to collide. A table in which a chain gets long changes to
-//! seeded hashes.
+//! Lua's hashes are unseeded, so an attacker can choose keys that collide. To prevent hash flooding, a table switches
+//! to seeded hashes when one of its chains gets too long.
 
 use super::strings::Strings;
 use crate::meter::{CHUNK_LEN, Meter};
@@ -14,10 +14,10 @@ use crate::value::{Error, Result, Table, Value};
 /// The array part and the hash part each have at most `2^SIZE_MAX_BITS` entries.
 const SIZE_MAX_BITS: usize = 26;
 
-/// The length of a chain at which a table changes to seeded hashes.
+/// The chain length beyond which a table switches to seeded hashes.
 const CHAIN_MAX: usize = 48;
 
-/// The end of a chain.
+/// The `next` value that marks the end of a chain.
 const END: u32 = u32::MAX;
 
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ enum InsertError {
     LongChain,
 }
 
-/// The part of a table that is a hash table.
+/// The hash part of a table.
 #[derive(Default)]
 pub(crate) struct Nodes {
     /// The length is zero or a power of two.
@@ -120,7 +120,7 @@ impl Nodes {
         free
     }
 
-    /// Requires: the key is absent.
+    /// Inserts an entry without resizing. Requires: the key is absent.
     fn insert(
         &mut self,
         key: Value,
@@ -173,14 +173,14 @@ pub(crate) fn array_position(key: Value) -> usize {
     key.to_u32().map_or(usize::MAX, |index| (index as usize).wrapping_sub(1))
 }
 
-/// Makes the keys 0 and -0 the same.
+/// Converts the key -0 to 0, so that both refer to the same entry.
 #[inline]
 fn normalize(key: Value) -> Value {
     if key.bits() == (-0f64).to_bits() { Value::ordinary(0.0) } else { key }
 }
 
 impl TableData {
-    /// Gives an empty table room for entries.
+    /// Preallocates the array part and the hash part of an empty table.
     #[inline]
     pub(crate) fn presize(&mut self, array_len: usize, nodes_len: usize, meter: &Meter) -> Result<()> {
         if array_len > 0 {
@@ -243,7 +243,7 @@ impl TableData {
         self.nodes.find_field(key, hash, strings).map(|node| &mut self.nodes.slots[node].value)
     }
 
-    /// Requires: the key is neither nil nor NaN.
+    /// Inserts or updates an entry. Requires: the key is neither nil nor NaN.
     #[inline]
     pub(crate) fn set(&mut self, key: Value, value: Value, strings: &Strings, meter: &Meter) -> Result<()> {
         match self.slot(key, strings) {
@@ -283,7 +283,7 @@ impl TableData {
     /// Returns the array and hash sizes needed for the current entries plus `new_key`. The array size is the largest
     /// power of two that would be more than half full.
     fn best_sizes(&self, new_key: Value, meter: &Meter) -> Result<(usize, usize)> {
-        // `counts[n]` is the number of integer keys that first fit in an array of size 2^n.
+        // `counts[n]` is the number of integer keys `k` with 2^(n-1) < k <= 2^n.
         let mut counts = [0; SIZE_MAX_BITS + 1];
         let bits_for = |position: usize| (usize::BITS - position.leading_zeros()) as usize;
         let mut total = 0;
@@ -321,7 +321,7 @@ impl TableData {
         Ok((array_len, total - in_array))
     }
 
-    /// Makes the array at least `len` long.
+    /// Grows the array part to at least `len` slots.
     pub(crate) fn grow_array(&mut self, len: usize, strings: &Strings, meter: &Meter) -> Result<()> {
         if len <= self.array.len() {
             return Ok(());
@@ -329,7 +329,7 @@ impl TableData {
         self.resize(len, self.nodes.slots.len(), self.nodes.is_seeded, strings, meter)
     }
 
-    /// Moves the entries into new parts. The table is unchanged if this fails.
+    /// Rebuilds the array part and the hash part with the given sizes. The table is unchanged if this fails.
     fn resize(
         &mut self,
         array_len: usize,
@@ -384,7 +384,7 @@ impl TableData {
         Ok(true)
     }
 
-    /// Returns the result of `#`: an index whose value is followed by nil.
+    /// Returns the result of `#t`: an index `n` such that `t[n + 1]` is nil, and either `n` is 0 or `t[n]` is not nil.
     pub(crate) fn border(&self, strings: &Strings, meter: &Meter) -> usize {
         let len = self.array.len();
         if self.array.last().is_some_and(|last| last.is_nil()) {
@@ -401,8 +401,8 @@ impl TableData {
         while !is_nil(absent) {
             (present, absent) = (absent, absent * 2);
             if absent > i32::MAX as usize - 2 {
-                // Only a contrived table gets here. Lua falls back to a linear scan from 1. Do the same, but bound its
-                // length.
+                // Only a contrived table gets here. Fall back to a linear scan from 1, as Lua 5.1 does, but limit how
+                // far the scan goes.
                 let counted = (1..=CHUNK_LEN).find(|&index| is_nil(index));
                 return counted.map_or_else(|| bisect(CHUNK_LEN, 1 << 53, is_nil), |absent| absent - 1);
             }
@@ -410,7 +410,8 @@ impl TableData {
         bisect(present, absent, is_nil)
     }
 
-    /// Returns the cursor for the entries after a key, or `None` if the table has no such key.
+    /// Returns the cursor that resumes iteration after `key`, or `None` if the table has no such key. A nil key starts
+    /// from the beginning.
     #[inline]
     pub(crate) fn cursor_after(&self, key: Value, strings: &Strings) -> Option<usize> {
         let position = array_position(key);

@@ -63,7 +63,7 @@ fn error(lua: &mut Lua) -> Result<usize> {
     })
 }
 
-/// Calls the first argument with the others. After a failure, the error is the last result.
+/// `pcall(f, ...)`: calls `f` in protected mode. If the call fails, the error value is the last result on the stack.
 pub(crate) fn pcall(lua: &mut Lua) -> Result<usize> {
     lua.check_any(1)?;
     let mark = StackMark { top: lua.stack.frame().base as usize, ..lua.mark() };
@@ -74,7 +74,7 @@ pub(crate) fn pcall(lua: &mut Lua) -> Result<usize> {
 fn xpcall(lua: &mut Lua) -> Result<usize> {
     let function = lua.arg(1);
     let handler = lua.check_any(2)?;
-    // `return_outcome` overwrites this value.
+    // Reserve a slot for the success flag, which `return_outcome` fills in.
     lua.push(Value::NIL)?;
     let mark = lua.mark();
     lua.push(function)?;
@@ -85,7 +85,7 @@ fn xpcall(lua: &mut Lua) -> Result<usize> {
 /// Calls an `xpcall` handler before the failed call is unwound. If the handler fails, it is called again with its own
 /// error.
 fn handle(lua: &mut Lua, handler: Value, mut error: Error) -> Error {
-    /// The frames that a handler can use after a stack overflow.
+    /// The extra frames allowed beyond the normal limit, so that a handler can run after a stack overflow.
     const SPARE_FRAMES: usize = 1000;
     for _ in 0..NATIVE_DEPTH_MAX {
         let Error::Raised(value) = error else { return error };
@@ -111,7 +111,8 @@ fn return_outcome(lua: &mut Lua, mark: StackMark, outcome: Result<()>) -> Result
     Ok(lua.top() - mark.top + 1)
 }
 
-/// Unwinds a failed call, and returns its error value. An interruption cannot be caught.
+/// Unwinds a failed call, and returns its error value. An interruption by the host cannot be caught, and is propagated
+/// instead.
 pub(crate) fn catch(lua: &mut Lua, mark: StackMark, error: Error) -> Result<Value> {
     if error == Error::Interrupted {
         return Err(error);
@@ -149,7 +150,7 @@ fn collectgarbage(lua: &mut Lua) -> Result<usize> {
             lua.meter.restart_collector();
             lua.return_value(0.0)
         }
-        // The collector has no tuning parameters, so report Lua's default value.
+        // `setpause` and `setstepmul` have no effect on this collector. Return Lua's default as the previous value.
         _ => lua.return_value(200.0),
     }
 }
@@ -298,7 +299,8 @@ fn tonumber(lua: &mut Lua) -> Result<usize> {
     lua.return_value(number.map_or(Value::NIL, Value::from))
 }
 
-/// Converts a whole text like `strtoul`.
+/// Parses an unsigned integer like `strtoul`. Returns `None` if there are no digits, or if anything but whitespace
+/// follows them.
 fn parse_unsigned(text: &[u8], base: u32) -> Option<u64> {
     let (is_negative, text) = split_sign(skip_spaces(text));
     let text = match text {

@@ -49,7 +49,8 @@ fn convert(lua: &mut Lua, out: &mut Buffer, spec: &Spec<'_>, letter: u8, number:
         b'c' => {
             let byte = i32::try_from(lua.check_integer(number)?).unwrap_or(0) as u8;
             match byte {
-                // Lua truncates the result at its first NUL.
+                // Emit only the leading padding for a NUL, because Lua 5.1 truncates the formatted item at its first
+                // NUL.
                 0 => out.fill(b' ', if spec.has(b'-') { 0 } else { spec.width.saturating_sub(1) }),
                 _ => spec.pad(out, b"", 0, &[byte]),
             }
@@ -73,7 +74,7 @@ fn convert(lua: &mut Lua, out: &mut Buffer, spec: &Spec<'_>, letter: u8, number:
     }
 }
 
-/// Converts like a cast in C on x86-64.
+/// Converts a number to `u64` as a C cast does on x86-64.
 fn to_unsigned(number: f64) -> u64 {
     const HALF: f64 = (1u64 << 63) as f64;
     if number >= HALF { to_integer(number - HALF) as u64 ^ 1 << 63 } else { to_integer(number) as u64 }
@@ -138,7 +139,7 @@ impl<'a> Spec<'a> {
         if self.has(b'0') && !self.has(b'-') { self.width.saturating_sub(len) } else { 0 }
     }
 
-    /// Appends a prefix, zeros and a body, with spaces up to the width.
+    /// Appends `prefix`, the given number of zeros, and `body`, padded with spaces to the field width.
     fn pad(&self, out: &mut Buffer, prefix: &[u8], zeros: usize, body: &[u8]) -> Result<()> {
         let spaces = self.width.saturating_sub(prefix.len() + zeros + body.len());
         if spaces + prefix.len() + zeros == 0 {
@@ -153,7 +154,8 @@ impl<'a> Spec<'a> {
     }
 
     fn append_text(&self, out: &mut Buffer, text: &[u8]) -> Result<()> {
-        /// Lua passes shorter strings to `sprintf`, which truncates them at a NUL.
+        /// Strings of at least this length are copied verbatim unless a precision is given. Lua 5.1 formats all other
+        /// strings with `sprintf`, which truncates them at a NUL.
         const VERBATIM_MIN_BYTES: usize = 100;
         if self.precision.is_none() && text.len() >= VERBATIM_MIN_BYTES {
             return out.extend(text);

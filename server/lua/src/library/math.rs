@@ -54,7 +54,7 @@ fn unary(lua: &mut Lua, function: impl Fn(f64) -> f64) -> Result<usize> {
 }
 
 fn binary(lua: &mut Lua, function: impl Fn(f64, f64) -> f64) -> Result<usize> {
-    // Redis' C build evaluates the second argument first, which determines the error if both are invalid.
+    // Check the second argument first, as Redis' compiled C code does, so that the error matches when both are invalid.
     let (right, left) = (lua.check_number(2)?, lua.check_number(1)?);
     lua.return_value(function(left, right))
 }

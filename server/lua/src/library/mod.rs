@@ -33,7 +33,7 @@ fn open_library(lua: &mut Lua, name: &str, functions: Functions) -> Result<Table
     Ok(library)
 }
 
-/// Converts like `lua_pushinteger`.
+/// Converts an integer to a Lua number, like `lua_pushinteger`.
 fn integer(number: i64) -> Value {
     Value::ordinary(number as f64)
 }

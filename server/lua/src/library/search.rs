@@ -19,7 +19,7 @@ fn raise(lua: &mut Lua, failure: MatchError) -> Error {
     }
 }
 
-/// A match. Its captures are in the workspace until the next search.
+/// A successful match. Its captures are stored in `lua.workspace`, and remain valid until the next search.
 struct Match<'a> {
     subject: &'a [u8],
     range: Range<usize>,
@@ -38,8 +38,8 @@ fn search<'a>(
 }
 
 impl Match<'_> {
-    /// Returns a capture's text, or `Err` with its value for a position capture. If the pattern has no captures, index
-    /// 0 is the whole match.
+    /// Returns capture `index`. The inner result is `Ok(text)` for an ordinary capture, and `Err(position)` for a
+    /// position capture. If the pattern has no captures, index 0 is the whole match.
     fn capture(&self, lua: &mut Lua, index: usize) -> Result<std::result::Result<&[u8], Value>> {
         match lua.workspace.captures().get(index) {
             Some(&Capture::Closed { start, end }) => Ok(Ok(&self.subject[start..end])),
@@ -58,7 +58,8 @@ impl Match<'_> {
         self.capture(lua, index)?.map_or_else(Ok, |text| lua.string(text).map(Value::from))
     }
 
-    /// Pushes the captures, and returns their count. With a `min` of 1, pushes the whole match if there are none.
+    /// Pushes the captures, and returns how many values it pushed. If `min` is 1 and there are no captures, pushes the
+    /// whole match instead.
     fn push_captures(&self, lua: &mut Lua, min: usize) -> Result<usize> {
         let count = lua.workspace.captures().len().max(min);
         for index in 0..count {
@@ -165,7 +166,7 @@ pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
 fn append_template(lua: &mut Lua, out: &mut Buffer, mut template: &[u8], found: &Match<'_>) -> Result<()> {
     while let Some(percent) = find_byte(&lua.meter, b'%', template)? {
         out.extend(&template[..percent])?;
-        // After a trailing `%`, Lua reads the C string's terminating NUL.
+        // A trailing `%` produces a NUL. This matches Lua 5.1, which reads the C string's terminator.
         let escaped = template.get(percent + 1).copied().unwrap_or(0);
         template = template.get(percent + 2..).unwrap_or_default();
         match escaped {

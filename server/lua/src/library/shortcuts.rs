@@ -48,7 +48,8 @@ fn two_numbers(args: &[Cell<Value>]) -> Option<(f64, f64)> {
 }
 
 fn tonumber(args: &[Cell<Value>], strings: &Strings, _: &PermanentObjects) -> Option<Value> {
-    /// Longer strings take the slow path, which meters the work.
+    /// The maximum string length for this fast path. Longer strings take the slow path, which accounts for the work
+    /// done.
     const TEXT_MAX_BYTES: usize = 24;
     let [value] = args else { return None };
     let number = match value.get().as_str() {

@@ -1,7 +1,7 @@
 //! `table.sort`.
 //!
-//! This is a median-of-three quicksort. It makes the same comparisons as Lua, because they determine the order of equal
-//! items.
+//! This is a median-of-three quicksort. It makes exactly the same comparisons as Lua 5.1, so that equal items end up in
+//! the same order.
 
 use super::table::{check_list, item, set_item};
 use crate::Lua;
@@ -17,7 +17,7 @@ pub(super) fn sort(lua: &mut Lua) -> Result<usize> {
     let (table, len) = check_list(lua)?;
     let comparator = if lua.arg(2).is_nil() { None } else { Some(lua.check_function(2)?) };
     let mut sorter = Sorter { lua, table, comparator };
-    // Sort the smaller partition first, to keep this stack shallow.
+    // A stack of the ranges still to be sorted. Sorting the smaller partition first keeps it shallow.
     let mut ranges = vec![(1, len)];
     while let Some((first, last)) = ranges.pop() {
         if first < last
@@ -60,7 +60,8 @@ impl Sorter<'_> {
         Ok(is_reversed)
     }
 
-    /// Partitions a range, and returns the pivot's final index. Sorts up to three items directly, and returns `None`.
+    /// Partitions a range, and returns the pivot's final index. If the range has at most three items, sorts it directly
+    /// and returns `None`.
     fn partition(&mut self, first: i64, last: i64) -> Result<Option<i64>> {
         let middle = (first + last) / 2;
         self.order(first, last)?;

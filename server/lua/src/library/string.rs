@@ -68,7 +68,8 @@ fn char(lua: &mut Lua) -> Result<usize> {
     lua.return_buffer(text)
 }
 
-/// Returns only the Lua 5.1 bytecode header, because bytecode can never be loaded.
+/// A stub for `string.dump` that returns only the Lua 5.1 bytecode header. That is enough, because this interpreter
+/// cannot load bytecode.
 fn dump(lua: &mut Lua) -> Result<usize> {
     let function = lua.check_function(1)?;
     if lua.environment(function).is_none() {

@@ -19,7 +19,8 @@ pub(super) const FUNCTIONS: Functions = &[
 
 #[inline]
 pub(super) fn item(lua: &Lua, table: Table, index: i64) -> Value {
-    // A negative index wraps to a value that misses the array part, and is converted back for the hash lookup.
+    // The cast also works for a negative index: it wraps to a value beyond the array part, and is converted back to a
+    // signed number for the hash lookup.
     lua.raw_get_index(table, index as usize)
 }
 
@@ -35,7 +36,7 @@ pub(super) fn entry_after(lua: &mut Lua, table: Table, key: Value) -> Result<Opt
     lua.next_entry(table, &mut cursor)
 }
 
-/// Returns the first argument and its length.
+/// Checks that the first argument is a table, and returns the table and its length.
 #[inline]
 pub(super) fn check_list(lua: &mut Lua) -> Result<(Table, i64)> {
     let table = lua.check_table(1)?;
@@ -99,7 +100,8 @@ fn maxn(lua: &mut Lua) -> Result<usize> {
     lua.return_value(max)
 }
 
-/// Returns the items `first..=last` as a slice, if they can be shifted with one short copy.
+/// Returns the items `first..=last` as a slice, so that they can be shifted with a single copy. Returns `None` if the
+/// table is read-only, or if the range is empty, too long, or not entirely in the array part.
 fn movable(lua: &mut Lua, table: Table, first: i64, last: i64) -> Option<&mut [Value]> {
     let data = &mut lua.heap.tables[table.0];
     let items = data.array.get_mut(usize::try_from(first - 1).ok()?..usize::try_from(last).ok()?)?;

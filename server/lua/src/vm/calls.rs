@@ -19,7 +19,7 @@ pub(crate) const NATIVE_DEPTH_MAX: usize = 200;
 /// The limit that [`Lua::check_stack`] applies to a native function's arguments plus results.
 const NATIVE_VALUES_MAX: usize = 8000;
 
-/// The fixed cost of a call, excluding its arguments and results.
+/// The number of work steps charged to the meter for each call, excluding its arguments and results.
 const CALL_STEPS: usize = 16;
 
 /// The height of the stack before a call.
@@ -39,7 +39,8 @@ pub(crate) enum CallStart {
 }
 
 impl Lua {
-    /// Calls a value, and returns its first result. After an error, the frames stay until [`Lua::unwind`].
+    /// Calls a value, and returns its first result. After an error, the call's frames remain on the stack until
+    /// [`Lua::unwind`] removes them.
     pub fn call(&mut self, function: impl Into<Value>, args: &[Value]) -> Result<Value> {
         let start = self.stack.top;
         self.stack.push(function.into())?;
@@ -73,7 +74,7 @@ impl Lua {
         StackMark { top: self.stack.top, frames: self.stack.frames.len() }
     }
 
-    /// Removes the frames and values that a failed call has left.
+    /// Restores the stack to `mark`, removing the frames and values left behind by a failed call.
     pub fn unwind(&mut self, mark: StackMark) {
         self.stack.close_upvalues(mark.top, &mut self.heap.upvalues);
         self.stack.frames.truncate(mark.frames);
@@ -93,7 +94,8 @@ impl Lua {
         if self.meter.is_collection_due() { self.collect() } else { Ok(()) }
     }
 
-    /// Begins to call the value at `start` with the values up to the top.
+    /// Starts a call to the value at stack position `start`, with the values above it as arguments. A native function
+    /// runs to completion. For a Lua function, this only pushes the frame.
     #[inline]
     pub(crate) fn begin_call(
         &mut self,
@@ -132,8 +134,8 @@ impl Lua {
         self.finish_call(self.stack.top - count)
     }
 
-    /// Inserts the `__call` metamethod of the value at `start` at that position, so that the value becomes its first
-    /// argument.
+    /// Prepares to call the non-function value at `start`. Inserts its `__call` metamethod below it on the stack, so
+    /// that the value becomes the metamethod's first argument.
     #[cold]
     fn insert_call_handler(&mut self, start: usize, caller: Caller) -> Result<Function> {
         let value = self.stack.values[start];
@@ -159,7 +161,7 @@ impl Lua {
         let count = (frame.end - frame.base) as usize;
         self.meter.charge(CALL_STEPS + count)?;
 
-        // Extra arguments stay where they are, and the registers begin above them.
+        // In a vararg function, the extra arguments stay where they are, and the registers begin above them.
         let base = if varargs == Varargs::Dropped { first } else { first + count.max(parameters) };
         self.stack.ensure(base + WINDOW)?;
         let given = count.min(parameters);
@@ -176,7 +178,7 @@ impl Lua {
         if varargs == Varargs::Table { self.collect_if_due() } else { Ok(()) }
     }
 
-    /// Returns the table `arg` for the values at these positions.
+    /// Builds the Lua 5.0-style `arg` table from the varargs at the stack positions `extra`.
     fn arg_table(&mut self, extra: std::ops::Range<usize>) -> Result<Value> {
         let table = self.table(extra.len(), 1)?;
         self.heap.tables[table.0].array.copy_from_slice(&self.stack.values[extra.clone()]);
@@ -184,7 +186,8 @@ impl Lua {
         Ok(table.into())
     }
 
-    /// Pops the innermost frame. Its results are the values from `first` to the top.
+    /// Pops the innermost frame, and passes its results to the caller. The results are the values from position `first`
+    /// to the top of the stack.
     #[inline]
     pub(crate) fn finish_call(&mut self, first: usize) -> Result<()> {
         let stack = &mut self.stack;

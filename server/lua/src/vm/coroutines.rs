@@ -21,8 +21,8 @@ impl Lua {
         }
     }
 
-    /// Returns [`Error::Yield`] to yield the running native function's arguments, or a runtime error if yielding is not
-    /// allowed here.
+    /// Returns [`Error::Yield`], which suspends the coroutine and yields the running native function's arguments.
+    /// Returns a runtime error instead if yielding is not allowed here.
     pub(crate) fn yield_error(&mut self) -> Error {
         if self.stack.resumer.is_some_and(|(_, depth)| depth == self.native_depth) {
             return Error::Yield;
@@ -30,8 +30,8 @@ impl Lua {
         self.runtime_error("attempt to yield across metamethod/C-call boundary")
     }
 
-    /// Resumes a coroutine with the values from `first` to the top. Pushes what it yields or returns, and returns
-    /// the number of these values.
+    /// Resumes a coroutine, passing it the values from position `first` to the top of the stack. Pushes the values that
+    /// the coroutine yields or returns, and returns their count.
     pub(crate) fn resume(&mut self, thread: Thread, first: usize) -> Result<usize> {
         if self.heap.threads[thread.0].status != Status::Suspended {
             return Err(self.runtime_error(&format!("cannot resume {} coroutine", self.status_name(thread))));
@@ -65,7 +65,8 @@ impl Lua {
         self.heap.threads[previous.0].stack = Some(stack);
     }
 
-    /// Starts the running coroutine, or returns from its `yield`, with the values from `first` on.
+    /// Runs the coroutine whose stack was just swapped in. The values at and above position `first` become its
+    /// arguments on the first resume, and the results of `yield` on later resumes.
     fn run_coroutine(&mut self, first: usize) -> Result<()> {
         let is_running = if self.stack.frames.is_empty() {
             self.begin_call(0, None, Caller::Native)? == CallStart::Entered

@@ -19,7 +19,7 @@ pub(super) enum Exit {
     SlowPath(Instruction),
     /// A frame has been pushed for this native function, which must now be run.
     Native(Native),
-    /// The host must be polled.
+    /// It is time to run the host's poll callback, which may abort the script.
     PollDue,
     /// A Lua function has returned to its Rust caller.
     Returned,
@@ -71,8 +71,9 @@ impl Lua {
         let (mut closure, mut base, mut pc): (&Closure, _, _) =
             (closure_of!(frame), frame.base as usize, frame.pc as usize);
 
-        // Instructions are not counted one by one. A backward jump charges its distance immediately, and the distance
-        // from `entered_at` is charged when control leaves the frame.
+        // For speed, executed instructions are charged to the meter in bulk. A backward jump charges its distance
+        // immediately. When control leaves a frame, the distance from `entered_at` (the `pc` on entry) to the current
+        // `pc` is charged.
         let mut entered_at;
         let exit = 'frame: loop {
             entered_at = pc;
@@ -89,7 +90,7 @@ impl Lua {
                         registers[usize::from($index)]
                     };
                 }
-                // The register that is `$offset` after `a`.
+                // Accesses register `a + $offset`.
                 macro_rules! after_a {
                     ($offset:expr) => {
                         reg!(i.a.wrapping_add($offset))
@@ -130,7 +131,7 @@ impl Lua {
                         }
                     };
                 }
-                // A backward jump charges one step for each instruction in the loop body.
+                // Takes the instruction's jump. A backward jump charges one step for each instruction in the loop body.
                 macro_rules! jump {
                     () => {{
                         let distance = i.x() as isize;
@@ -140,7 +141,7 @@ impl Lua {
                         }
                     }};
                 }
-                // Used after instructions that can take a long time.
+                // Exits the loop if the host's poll callback is due. Used after instructions that can take a long time.
                 macro_rules! poll_if_due {
                     () => {
                         if meter.is_poll_due() {
@@ -170,7 +171,8 @@ impl Lua {
                         if $is_taken { jump!() } else { pc += 1 }
                     };
                 }
-                // The result is NaN if either operand is not a number.
+                // Computes an arithmetic operation. Non-numbers are encoded as NaNs, so checking the result for NaN
+                // also checks both operands' types.
                 macro_rules! arithmetic {
                     ($op:ident, $left:expr, $right:expr) => {{
                         let result = Op::$op.compute($left.float(), $right.float());
@@ -189,7 +191,8 @@ impl Lua {
                         branch!((left $operator right) == (i.a != 0))
                     }};
                 }
-                // `$lookup` is the raw lookup in `$data`, ignoring metatables.
+                // Reads `$object[$key]`, following `__index` tables. `$lookup` is the raw lookup in `$data`, ignoring
+                // metatables.
                 macro_rules! get {
                     ($object:expr, $key:ident, $data:ident => $lookup:expr) => {{
                         let object: Value = $object;
@@ -207,7 +210,8 @@ impl Lua {
                         }
                     }};
                 }
-                // `$lookup` finds the key's slot in `$data`.
+                // Stores operand `c` under `$key` in the table in register `a`. `$lookup` finds the key's slot in
+                // `$data`.
                 macro_rules! set {
                     ($key:ident, $data:ident => $lookup:expr) => {{
                         let $data = &mut tables[or_slow_path!(reg!(i.a).get().as_table()).0];

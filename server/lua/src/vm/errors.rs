@@ -1,11 +1,12 @@
-//! Builds the errors of the interpreter and of native functions.
+//! Builds the errors raised by the interpreter and by native functions.
 
 use crate::Lua;
 use crate::compiler::until_nul;
 use crate::value::{Error, Result, Value};
 
 impl Lua {
-    /// Returns an error prefixed with the source position of the running native function's caller.
+    /// Builds an error for the running native function to raise. The message is prefixed with the source position of
+    /// the call, like `luaL_error`.
     pub fn error(&mut self, text: impl AsRef<[u8]>) -> Error {
         self.error_at(1, &[text.as_ref()])
     }
@@ -26,7 +27,7 @@ impl Lua {
         build().map_or_else(|error| error, Error::Raised)
     }
 
-    /// Returns the value that `pcall` gives for an error.
+    /// Converts an error to the Lua value that `pcall` returns for it.
     pub fn error_value(&mut self, error: Error) -> Value {
         match error {
             Error::Raised(value) => value,
@@ -52,7 +53,8 @@ impl Lua {
     #[cold]
     pub(crate) fn order_error(&mut self, left: Value, right: Value) -> Error {
         let (left, right) = (left.type_name(), right.type_name());
-        // Lua compares only the third letter of the type names, so it treats "string" and "thread" as the same type.
+        // Reproduce a Lua 5.1 quirk: it compares only the third letter of the type names, so the message treats
+        // "string" and "thread" as the same type.
         self.runtime_error(&if left.as_bytes()[2] == right.as_bytes()[2] {
             format!("attempt to compare two {left} values")
         } else {

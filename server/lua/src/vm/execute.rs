@@ -8,13 +8,13 @@ use crate::heap::objects::{Closure, FunctionData};
 use crate::heap::stack::Caller;
 use crate::value::{Error, Result, Value};
 
-/// The cost of a slow-path instruction.
+/// The number of work steps charged to the meter for a slow-path instruction.
 const SLOW_PATH_STEPS: usize = 8;
 
 impl Lua {
     /// Runs Lua code until control returns to the Rust caller.
     pub(crate) fn execute(&mut self) -> Result<()> {
-        // The number of frames, and the `pc` of the innermost one, before the last instruction.
+        // The call depth and `pc` of the previously executed instruction, for the line hook.
         let mut previous = (0, 0);
         loop {
             let exit = if self.line_hook.is_none() {
@@ -36,7 +36,7 @@ impl Lua {
                 },
                 Exit::PollDue => {
                     if let Err(error) = self.meter.poll() {
-                        // The error belongs to the instruction that would run next.
+                        // Advance `pc`, so that the error is attributed to the instruction that would have run next.
                         self.stack.frame().pc += 1;
                         return Err(self.fail(error));
                     }
@@ -73,7 +73,8 @@ impl Lua {
         let frame = *self.stack.frame();
         let pc = frame.pc as usize;
         let (previous_depth, previous_pc) = std::mem::replace(previous, (depth, pc));
-        // After a return, the last instruction of this function was the call.
+        // If a call has just returned, `previous_pc` belongs to the callee. Use this function's call instruction
+        // instead.
         let previous_pc = if previous_depth == depth { previous_pc } else { pc.saturating_sub(1) };
         let lines = &self.prototype().lines;
         let line = lines[pc];
@@ -116,7 +117,7 @@ impl Lua {
         Ok(frame.caller)
     }
 
-    /// Returns the value of an operand, and its register.
+    /// Returns the value of an operand, and its register unless it is a constant.
     fn operand(&self, base: usize, operand: Operand) -> (Value, Option<u8>) {
         match operand {
             Operand::Register(index) => (self.stack.values[base + usize::from(index)], Some(index)),
@@ -130,7 +131,8 @@ impl Lua {
         let base = frame.base as usize;
         let a = frame.base as usize + usize::from(i.a);
         if i.op == Op::TailCall {
-            // The results of a native function are returned by the instruction that follows.
+            // Only a Lua callee replaces the current frame. A native callee runs to completion here, and the following
+            // `Return` instruction returns its results.
             if self.call_register(i, None)? == CallStart::Entered {
                 self.replace_caller();
             }
@@ -185,13 +187,13 @@ impl Lua {
         }
     }
 
-    /// Returns the table and the key of a global variable.
+    /// Returns the environment table and the name of the global that an instruction accesses.
     fn global(&self, i: Instruction) -> (Value, Value) {
         let closure = self.closure();
         (closure.environment.into(), closure.prototype.constants[i.x() as usize])
     }
 
-    /// Takes the jump of a test, or skips it.
+    /// Takes the jump that follows a test instruction if `is_taken` is true, and skips it otherwise.
     fn branch(&mut self, i: Instruction, is_taken: bool) {
         let distance = if is_taken { i.x() } else { 1 };
         self.meter.spend(distance.min(0).unsigned_abs() as usize);
@@ -232,7 +234,7 @@ impl Lua {
         Ok(())
     }
 
-    /// Stores the values after `a`, up to `end`, in the table at `a`.
+    /// Stores the values at stack positions `a + 1..end` in the table at position `a`, as one batch of list items.
     fn set_list(&mut self, a: usize, end: usize, batch: usize) -> Result<()> {
         let table = self.stack.values[a].as_table().expect("a constructor has a table");
         let items = &self.stack.values[a + 1..end];

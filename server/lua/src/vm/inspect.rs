@@ -10,7 +10,7 @@ use crate::value::{Function, Str, Value};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FrameKind {
     Lua,
-    /// A whole chunk.
+    /// The main function of a chunk.
     Main,
     Native,
     /// A call that a tail call has replaced.
@@ -22,7 +22,7 @@ pub struct FrameInfo {
     pub kind: FrameKind,
     /// The name of the chunk.
     pub source: Text,
-    /// The name of the chunk as messages show it.
+    /// The shortened chunk name used in error messages.
     pub short_source: Vec<u8>,
     pub line: Option<u32>,
     pub line_defined: u32,
@@ -44,7 +44,7 @@ pub(crate) enum Level {
 pub(crate) struct Variable {
     /// "local", "global", "upvalue", "field" or "method".
     pub kind: &'static str,
-    /// `None` if the key is not a constant string.
+    /// The variable's name, or `None` for a field or method whose key is not a constant string.
     pub name: Option<Str>,
 }
 
@@ -127,7 +127,7 @@ impl Lua {
         variable.name.map_or_else(|| Text::new(b"?"), |name| self.text(name))
     }
 
-    /// Returns the variable through which the function of a frame was called.
+    /// Returns the variable that the caller used to call the function in frame `index`, if it can be determined.
     pub(crate) fn callee_name(&self, index: usize) -> Option<Variable> {
         if self.stack.frames[index].tail_calls > 0 {
             return None;
@@ -169,7 +169,8 @@ impl Lua {
     }
 }
 
-/// Returns the last instruction before `end` that changes a register, if every forward jump is taken.
+/// Returns the position of the last instruction before `end` that writes to `register`. Assumes that every forward jump
+/// is taken, unless it would go past `end`.
 fn last_writer(prototype: &Prototype, end: usize, register: u8) -> Option<usize> {
     let mut pc = 0;
     let mut last = None;

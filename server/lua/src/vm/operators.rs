@@ -59,7 +59,8 @@ impl Lua {
                 if handler.is_nil() || !self.raw_get(table, key).is_nil() {
                     return self.raw_set(table, key, value);
                 }
-                // Lua checks the table and the key, and makes room for the key, before it looks for a handler.
+                // Store nil first to match Lua 5.1, which validates the table and key, and allocates the key's slot,
+                // before it looks for `__newindex`.
                 self.raw_set(table, key, Value::NIL)?;
             } else if handler.is_nil() {
                 return Err(self.operand_error("index", object, register));
@@ -91,7 +92,7 @@ impl Lua {
         if handler.is_nil() { Ok(None) } else { self.call(handler, &[left, right]).map(Some) }
     }
 
-    /// Computes an arithmetic operation. [`Op::Negate`] gets its operand twice.
+    /// Computes an arithmetic operation. For the unary [`Op::Negate`], pass the same operand twice.
     pub(crate) fn arithmetic(&mut self, op: Op, operands: [(Value, Option<u8>); 2]) -> Result<Value> {
         let [left, right] = operands;
         let left_number = self.to_number(left.0);

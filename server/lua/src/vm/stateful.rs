@@ -8,8 +8,9 @@ use std::collections::HashSet;
 use std::rc::Rc;
 
 impl Lua {
-    /// Whether calling one of these functions may affect a later call. This is assumed if any of them, or any function
-    /// in their upvalues, assigns to an upvalue, captures a mutable object or mentions `setfenv`.
+    /// Whether calling one of these functions may affect a later call. The check is conservative: it returns true if a
+    /// function assigns to an upvalue, captures a mutable object or mentions `setfenv`. Functions reachable through
+    /// upvalues are checked too.
     ///
     /// Requires: the globals are read-only.
     pub fn can_keep_state(&self, functions: impl IntoIterator<Item = Function>) -> bool {

@@ -1,4 +1,5 @@
-//! The `sentinel` thread: connects the state machine with sockets and a clock.
+//! The `sentinel` thread, which drives the Sentinel state machine with socket events and timer ticks. A *link* is a
+//! connection to a monitored instance or another Sentinel, and goes through these states:
 //!
 //! ```text
 //!                 lookup (a thread)        connected          handshake, if TLS is used
@@ -29,7 +30,8 @@ use std::time::{Duration, Instant};
 use transport::TlsSession;
 use transport::rustls::ClientConfig;
 
-/// The time between two ticks in milliseconds. It is random, so that Sentinels do not ask for votes at the same time.
+/// The range of intervals between ticks. The interval is randomized so that Sentinels do not request votes at the same
+/// time.
 const TICK_MS: std::ops::Range<u64> = 50..100;
 /// Above this number of links, the thread sleeps for `PAUSE` between polls, so that each poll handles several links.
 const MANY_LINKS: usize = 200;
@@ -60,7 +62,7 @@ pub(super) struct Inbox {
 
 impl Inbox {
     pub(super) fn send(&self, input: InboxMessage) {
-        // Sending and waking fail only if the process is ending.
+        // Ignore errors: sending and waking fail only while the process is exiting.
         let _ = self.inputs.send(input);
         let _ = self.waker.get().map(Waker::wake);
     }
@@ -81,7 +83,7 @@ struct Link {
     ip: Option<IpAddr>,
     purpose: LinkPurpose,
     state: State,
-    /// The beginning of a reply whose rest has not arrived.
+    /// A partially received reply.
     received: Vec<u8>,
     unsent: Vec<u8>,
 }
@@ -156,7 +158,7 @@ impl Links<'_> {
     /// Calls the state machine and carries out its actions.
     fn call(&mut self, f: impl FnOnce(&mut Machine, &mut Cx<'_>)) {
         let ((), actions) = self.sentinel.step(&mut self.sentinel.core.lock(), f);
-        // The actions of earlier SENTINEL commands come first. They are in the inbox already.
+        // Drain the inbox first, so that actions from earlier SENTINEL commands are performed before the new ones.
         let earlier: Vec<InboxMessage> = self.inputs.try_iter().collect();
         for input in earlier {
             self.process(input);
@@ -197,7 +199,8 @@ impl Links<'_> {
                     write_command(&mut link.unsent, words.iter().map(|word| &word[..]));
                 }
             }
-            // Unsent commands are written first, because a failover closes its links right after its last commands.
+            // Try to flush queued commands before closing: a failover closes its links right after issuing its last
+            // commands.
             Action::Close { link } => {
                 _ = self.links.remove(&(link.number() as usize)).map(|mut link| link.send())
             }
@@ -309,7 +312,7 @@ impl Link {
         Ok(())
     }
 
-    /// Continues the handshake, if the link has one. Returns the next state.
+    /// Advances the TLS handshake, if the link uses TLS. Returns the link's next state.
     fn handshake(
         &self,
         mut socket: Socket,
@@ -328,7 +331,7 @@ impl Link {
         Ok(State::Up(socket))
     }
 
-    /// Reads replies and messages.
+    /// Reads the available replies and Pub/Sub messages, and appends them to `arrived` as events.
     fn receive(&mut self, event: &Ready, buffer: &mut [u8], arrived: &mut Vec<Event>) -> io::Result<()> {
         let State::Up(socket) = &mut self.state else { return Ok(()) };
         loop {
@@ -365,7 +368,8 @@ impl Link {
             } else {
                 self.received.extend_from_slice(&new[used..]);
             }
-            // EOF can arrive together with data. It gets no separate event, so keep reading in that case.
+            // If the peer has closed, keep reading until EOF: an EOF that arrives together with data gets no separate
+            // event.
             if !received.more && !event.is_read_closed() {
                 return Ok(());
             }
@@ -380,7 +384,7 @@ impl Link {
         if self.unsent.is_empty() { socket.flush() } else { Ok(()) }
     }
 
-    /// Logs the end of the link, and returns the event for the state machine.
+    /// Logs why the link was lost, and returns the corresponding state machine event.
     fn ended(&self, error: &io::Error) -> Event {
         log::debug(&format!("The link to {} has ended: {error}", self.address));
         match error.kind() {
@@ -413,7 +417,7 @@ fn published(reply: Reply) -> Result<String, Reply> {
     }
 }
 
-/// Resolves `bind-source-addr`, which can be a name.
+/// Resolves `bind-source-addr`, which may be a host name.
 fn resolve_source(host: &str) -> Source {
     Source::resolve(host).unwrap_or_else(|error| {
         log::warning(&format!(

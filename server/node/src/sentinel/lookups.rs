@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 /// The maximum number of concurrent lookups.
 const RUNNING_MAX: usize = 32;
-/// A name is not looked up again before this time has passed.
+/// The minimum delay between lookups of the same name.
 const PAUSE_MS: i64 = 1000;
 /// The interval at which all instance names are resolved again, even if their connections are healthy.
 const REFRESH_MS: i64 = 5000;
-/// A name that belongs to no instance is forgotten after this time.
+/// How long a name stays cached after its last lookup if no instance uses it.
 const UNUSED_MS: i64 = 60_000;
 
 #[derive(Default)]
@@ -26,8 +26,9 @@ pub(super) struct Lookups {
 }
 
 impl Lookups {
-    /// Starts a lookup unless one is running, or has ended a moment ago. Returns whether one is running. Its result arrives
-    /// as [`InboxMessage::Resolved`].
+    /// Starts resolving `name`, unless it is already being resolved, was looked up within `PAUSE_MS`, or too many
+    /// lookups are running. Returns whether a lookup of `name` is in progress. The result arrives as
+    /// [`InboxMessage::Resolved`].
     pub(super) fn start(&mut self, sentinel: &Arc<Sentinel>, name: &str) -> bool {
         let is_fresh = self.ended_ms.get(name).is_some_and(|at_ms| clock::steady_ms() - at_ms < PAUSE_MS);
         if is_fresh || self.running.len() == RUNNING_MAX || self.running.contains(name) {

@@ -1,4 +1,4 @@
-//! Sentinel mode: the state machine of `server/sentinel` with its sockets, clock, scripts and file.
+//! Sentinel mode: connects the state machine in `server/sentinel` to sockets, the clock, scripts and sentinel.conf.
 //!
 //! ```text
 //!  `sentinel` thread                   IO threads
@@ -37,7 +37,8 @@ use store::Dataset;
 
 /// The delay before retrying a failed save.
 const SAVE_AGAIN_MS: i64 = 1000;
-/// How long a query from another Sentinel may block on a DNS lookup. This blocks other clients too.
+/// How long a query from another Sentinel may wait for a DNS lookup. Kept short, because the wait also blocks other
+/// clients.
 const LOOKUP_WAIT: Duration = Duration::from_millis(100);
 
 pub struct Sentinel {
@@ -49,7 +50,7 @@ pub struct Sentinel {
     core: Mutex<SentinelState>,
     lookup_ended: Condvar,
     inbox: Inbox,
-    /// The other end of the inbox, until the thread starts.
+    /// The receiving end of the inbox. The `sentinel` thread takes it at startup.
     thread_end: Mutex<Option<Receiver<InboxMessage>>>,
 }
 
@@ -62,8 +63,8 @@ struct SentinelState {
     /// The last save failed.
     is_unsaved: bool,
     saved_ms: i64,
-    /// The state machine's initial actions. They are deferred until the ACL users are loaded, because a save writes
-    /// those to sentinel.conf too.
+    /// The state machine's initial actions. These may rewrite sentinel.conf, which also stores the ACL users, so they
+    /// are deferred until the users are loaded.
     start: Vec<Action>,
 }
 
@@ -72,7 +73,7 @@ struct SentinelState {
 pub struct ConfigSaveError;
 
 impl Sentinel {
-    /// Creates the state machine from `conf`, the parsed sentinel.conf. Fails if that file is not writable.
+    /// Creates the state machine from `conf`, the parsed sentinel.conf.
     pub(crate) fn open(
         shared: &Shared,
         conf: Conf,
@@ -241,13 +242,14 @@ impl Sentinel {
         }
     }
 
-    /// Writes the state and the settings of the server to sentinel.conf.
+    /// Writes the Sentinel state and the server's settings to sentinel.conf.
     fn write_file(&self, machine: &Machine) -> io::Result<()> {
         self.acl.rewrite_conf(&self.config, |values, users| {
             let with_settings = rewritten_file(&self.file, values, users)?;
             let text = machine.conf().rewrite(&with_settings);
             match replace_file(&self.file, &bytes_of(&text)) {
-                // A bind-mounted file, common in containers, cannot be replaced by a rename.
+                // Fall back to overwriting in place: a bind-mounted file, common in containers, cannot be replaced by a
+                // rename.
                 Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
                     overwrite(&self.file, &bytes_of(&text))
                 }

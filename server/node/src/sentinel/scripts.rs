@@ -48,9 +48,9 @@ impl Sentinel {
         self.with_scripts(note_end);
     }
 
-    /// Starts a script, and a thread that waits for its end.
+    /// Spawns a script, and a thread that waits for it to exit.
     fn start_script(self: &Arc<Self>, path: &str, args: &[String], script: ScriptId) -> std::io::Result<Pid> {
-        // A name without a slash refers to the working directory. It is not looked up in PATH.
+        // Prefix relative paths with `./`, so that a bare name is resolved in the working directory instead of PATH.
         let program = Path::new(".").join(path_of(path));
         let mut child = Command::new(program).args(args.iter().map(|arg| path_of(arg))).spawn()?;
         let pid = Pid::from_raw(child.id() as i32);
@@ -81,7 +81,7 @@ impl Sentinel {
                 ScriptAction::Kill { script, path } => {
                     if let Some(pid) = scripts.processes.get(&script) {
                         self.emit(LogLevel::Warning, "-script-timeout", &format!("{path} {pid}"));
-                        // If the process has just ended, there is nothing to kill.
+                        // Ignore errors: the process may have just exited.
                         let _ = kill(*pid, Signal::SIGKILL);
                     }
                 }

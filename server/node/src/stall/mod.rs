@@ -4,8 +4,8 @@
 //! and a replica takes over. In Balas, the other threads would keep responding and prevent the failover. So each thread
 //! records when it last made progress, and the [policy](ServiceLevel) decides which responses to withhold.
 //!
-//! Any thread can block, so there is no dedicated watchdog. The bus thread, the IO threads and the HTTP port each run
-//! the check before they respond.
+//! There is no dedicated watchdog thread, because it could block like any other. Instead, the bus thread, the IO
+//! threads and the HTTP thread each check for a stall before they respond.
 
 mod policy;
 
@@ -29,15 +29,16 @@ use threads::MAX_IO_THREADS;
 
 /// The minimum time between two checks by IO threads.
 const CHECK_INTERVAL_MS: i64 = 50;
-/// The time between two checks by the bus thread while it is silent.
+/// The interval between the bus thread's checks while it is withholding its responses.
 const SILENT_POLL: Duration = Duration::from_millis(20);
-/// The bus thread counts as blocked this long after its last tick. If a command is blocking it, this delay ensures that
-/// the command is reported as the cause.
+/// The bus thread counts as blocked this long after its last tick. When a slow command blocks the bus thread, this
+/// delay makes the command the older stall, so that it is reported as the cause.
 const BUS_LATE_MS: i64 = 500;
-/// How long clients are still served during a stall if Sentinels monitor this node. In a cluster, this is the lower
-/// bound.
+/// How long a node monitored by Sentinels keeps serving clients during a stall. A cluster node uses the node timeout,
+/// with this value as the minimum.
 const MIN_TIMEOUT_MS: i64 = 1000;
-/// Clients are also paused once this many bytes of published messages are queued for the silent bus.
+/// Published messages queue up while the bus thread is not responding. Above this size, clients are paused without
+/// waiting for the timeout.
 const UNSENT_MAX_BYTES: u64 = 64 << 20;
 
 pub struct Stalls {
@@ -105,7 +106,7 @@ impl Stalls {
         }
     }
 
-    /// Records that an IO thread waits for events.
+    /// Records that an IO thread has finished its work and is waiting for events.
     #[inline]
     pub fn end_work(&self, thread: usize) {
         self.working_since_ms[thread].store(0, Relaxed);
@@ -130,7 +131,8 @@ impl Stalls {
             .min()
     }
 
-    /// Blocks the bus thread for as long as this node must not answer. Returns whether it has waited.
+    /// Blocks the bus thread while a stall requires this node to stop responding on the bus. Returns whether it
+    /// blocked.
     ///
     /// Requires: the bus thread calls this at each tick.
     pub fn hold_bus(&self) -> bool {
@@ -171,7 +173,8 @@ impl Stalls {
         let disk = of(cause, aof.stalled_since_ms());
         // Loading is not a stall, because Redis serves the bus while it loads.
         let work_ms = self.earliest_work_ms(None).filter(|_| !self.data.loading().is_alone());
-        // A synchronous shard replaces a silent node immediately, so a slow command counts only after the node timeout.
+        // With synchronous replication, an unresponsive node is replaced immediately, so count a slow command as a
+        // stall only after the node timeout.
         let is_synchronous = self.cluster.as_ref().is_some_and(|cluster| cluster.is_synchronous());
         let work_ms =
             work_ms.map(|ms| ms.saturating_add(if is_synchronous { self.node_timeout_ms() } else { 0 }));
@@ -180,8 +183,9 @@ impl Stalls {
         [disk, of(StallCause::Command, work_ms), bus].into_iter().flatten().min_by_key(|stall| stall.since_ms)
     }
 
-    /// Returns a counter that advances during slow scripts, loading and AOF file switches. These block commands, but
-    /// would not make Redis unresponsive for as long.
+    /// Returns a counter that advances during slow scripts, loading and AOF file switches. These operations block
+    /// commands, but would not make Redis unresponsive for their whole duration, so each advance restarts the stall
+    /// timer.
     fn progress(&self) -> u64 {
         let loaded_bytes = self.disk.saves().loading().loaded_bytes();
         self.script_rounds
@@ -212,8 +216,8 @@ impl Stalls {
     }
 }
 
-/// Whether another node in the shard can take over. Failing a master without a replica would only bring down the other
-/// shards too.
+/// Whether another node in the shard can take over. A master without a replica must keep responding: being marked as
+/// failed would gain nothing, and would take the other shards down too.
 fn can_be_replaced(routing: &Routing) -> bool {
     !routing.myself().is_master
         || routing.nodes.iter().any(|node| node.master == Some(routing.me) && !node.failed)
@@ -233,7 +237,8 @@ impl Stall {
 }
 
 impl State {
-    /// Logs on another thread, because the log may be what is blocked. There is at most one such thread.
+    /// Logs the stall from a separate thread, because writing to the log may itself block. Drops the message if the
+    /// previous logging thread is still running.
     fn log(&mut self, reason: String) {
         if self.logger.as_ref().is_none_or(JoinHandle::is_finished) {
             let text = format!("Not serving clients, so that another node can take over: {reason}.");

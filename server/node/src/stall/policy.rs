@@ -1,4 +1,4 @@
-//! Decides the level of service during a stall. It has no IO.
+//! Decides which requests a node still answers during a stall. This module performs no IO.
 
 /// Stalls shorter than this are ignored. After any progress, the node answers the bus and Sentinels for at least this
 /// long.
@@ -7,7 +7,7 @@ const GRACE_MS: i64 = 200;
 /// Why a node cannot serve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StallCause {
-    /// An IO thread does not finish its batch, or cannot begin it.
+    /// An IO thread is stuck in a batch of commands, or is waiting to start one.
     Command,
     /// Replies are waiting for AOF writes or syncs that are making no progress.
     Disk,
@@ -36,7 +36,7 @@ pub enum ServiceLevel {
     Normal,
     /// The node does not answer the bus or Sentinels, so that a failover can start.
     Silent,
-    /// This node may have been replaced, so clients wait, too.
+    /// Like `Silent`, but clients are paused too, because this node may have been replaced.
     Withdrawn,
     /// Like `Withdrawn`, but clients are disconnected, as if the process had exited.
     Gone,
@@ -44,9 +44,9 @@ pub enum ServiceLevel {
 
 pub(super) struct Sample {
     pub now_ms: i64,
-    /// The longest stall.
+    /// The longest ongoing stall, if any.
     pub stall: Option<Stall>,
-    /// A number that changes while slow work advances.
+    /// A counter that changes whenever a long-running operation makes progress.
     pub progress: u64,
     /// How long clients are still served during a stall. `None` if no other node could take over.
     pub timeout_ms: Option<i64>,
@@ -61,7 +61,7 @@ pub(super) struct Policy {
 #[derive(Clone, Copy)]
 struct CurrentStall {
     sampled: Stall,
-    /// The start of the stall, or the last progress.
+    /// When the stall began or, if later, when progress was last made.
     since_ms: i64,
     /// The lowest timeout sampled during this stall. It is remembered because Sentinels and replicas that disconnect
     /// during the stall can still fail this node over.
@@ -69,7 +69,7 @@ struct CurrentStall {
 }
 
 impl Policy {
-    /// Returns the level of service, and the stall with the time of its last progress.
+    /// Returns the service level and the current stall, whose `since_ms` is set to the time of the last progress.
     pub(super) fn decide(&mut self, sample: &Sample) -> (ServiceLevel, Option<Stall>) {
         let has_advanced = std::mem::replace(&mut self.progress, sample.progress) != sample.progress;
         let previous = self.current.take();
@@ -81,7 +81,8 @@ impl Policy {
             _ if sampled.cause == StallCause::DiskFailed => sampled.since_ms,
             _ if has_advanced => sample.now_ms,
             Some(previous) if previous.sampled.since_ms == sampled.since_ms => previous.since_ms,
-            // The longest stall has ended. Restart the timer, because Redis would respond between two stalls.
+            // The previous stall has ended, and this is a different one. Restart the timer, because Redis would have
+            // responded between the two.
             Some(_) => sample.now_ms,
             None => sampled.since_ms,
         };

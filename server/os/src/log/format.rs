@@ -8,7 +8,7 @@ use std::fmt;
 use time::OffsetDateTime;
 use tracing::field::{Field, Visit};
 
-/// The fields of an event. Integers stay numbers, and all else becomes text.
+/// The fields of a `tracing` event. Integers are kept as numbers, and all other values are converted to strings.
 #[derive(Default)]
 pub(super) struct Fields {
     pub message: String,
@@ -63,7 +63,7 @@ impl Line<'_> {
             }
             LogFormat::Logfmt => {
                 let message = one_line(self.message).replace('"', "'");
-                // A trailing backslash would escape the closing quote.
+                // Add a space after a trailing backslash, which would otherwise escape the closing quote.
                 let space = if message.ends_with('\\') { " " } else { "" };
                 format!(
                     "pid={pid} role={role} timestamp=\"{time}\" level={level} message=\"{message}{space}\"\n"

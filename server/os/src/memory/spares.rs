@@ -10,9 +10,10 @@
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
 
-/// The largest cached block size. Filling a larger block takes much longer than allocating it.
+/// The largest block size that is cached. Larger blocks would gain little, because filling them takes much longer than
+/// allocating them.
 const MAX_BYTES: usize = 8 << 10;
-/// The number of blocks of each size. Together, they take at most 208 KB.
+/// The maximum number of cached blocks per size class. A full cache holds 208 KB.
 const DEPTH: usize = 4;
 
 type Stacks = RefCell<[Stack; class_of(MAX_BYTES) + 1]>;
@@ -34,7 +35,7 @@ impl Stack {
 
 thread_local! {
     static OWN: Cell<Option<&'static Stacks>> = const { Cell::new(None) };
-    /// Equal to `OWN` during [`recycling`], and `None` otherwise.
+    /// The cache that receives freed blocks: this thread's cache (`OWN`) during [`recycling`], and `None` otherwise.
     static OPEN: Cell<Option<&'static Stacks>> = const { Cell::new(None) };
 }
 
@@ -71,7 +72,8 @@ pub(super) fn take(bytes: usize) -> Option<NonNull<u8>> {
 ///
 /// # Safety
 ///
-/// The block must come from mimalloc, with the counted size of `bytes`. Once cached, it must not be used or freed.
+/// The block must have been allocated by mimalloc with the size `keyspace::types::counted(bytes)`. Once cached, it must
+/// not be used or freed.
 #[inline(always)]
 pub(super) unsafe fn keep(block: *mut u8, bytes: usize) -> Option<()> {
     let mut stacks = OPEN.get()?.try_borrow_mut().ok()?;
@@ -81,7 +83,7 @@ pub(super) unsafe fn keep(block: *mut u8, bytes: usize) -> Option<()> {
     Some(())
 }
 
-/// Returns a block of any size.
+/// Takes a cached block from any size class.
 pub(super) fn take_any() -> Option<NonNull<u8>> {
     OWN.get()?.borrow_mut().iter_mut().find_map(Stack::pop)
 }

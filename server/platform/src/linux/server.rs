@@ -1,4 +1,4 @@
-//! Memory, clocks and sockets of a node on Linux.
+//! The Linux implementation of the server's memory, clock and socket operations.
 
 use crate::kernel_file::MEMORY_INFO;
 use crate::{Remap, ResidentMemory};
@@ -14,13 +14,13 @@ use std::os::unix::fs::FileExt;
 use std::os::unix::net::SocketAddr;
 use std::sync::LazyLock;
 
-/// A clock that cannot be set, and that continues while the machine sleeps.
+/// A monotonic clock that keeps running while the machine is suspended.
 pub const STEADY_CLOCK: ClockId = ClockId::Boottime;
 
 /// Whether socket errors distinguish a reset from an orderly close. Fast failover is safe only if they do.
 pub const REPORTS_RESETS: bool = true;
 
-/// The argument of `getrusage` for the calling thread.
+/// The `getrusage` argument that selects the calling thread.
 pub const THREAD_USAGE: Option<UsageWho> = Some(UsageWho::RUSAGE_THREAD);
 
 pub const REMAP: Option<Remap> = Some(Remap { call: libc::mremap, flags: libc::MREMAP_MAYMOVE });
@@ -40,7 +40,7 @@ pub fn total_memory_bytes() -> Option<u64> {
 
 /// Returns the physical memory in use, or zeros if `/proc` cannot be read.
 pub fn resident() -> ResidentMemory {
-    // The file stays open, which saves system calls for each INFO.
+    // Keep the file open, to save system calls on each INFO.
     static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
     let mut line = [0; 128];
     let len = STATM.as_ref().and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
@@ -52,15 +52,15 @@ pub fn resident() -> ResidentMemory {
     ResidentMemory { total_bytes, anonymous_bytes: total_bytes.saturating_sub(file_bytes) }
 }
 
-/// Drops the clean cached pages in a range of a file, and starts writing the others without waiting for them.
+/// Evicts a file range's clean pages from the page cache, and starts asynchronous writeback of its dirty pages.
 pub fn drop_cached_pages(file: impl AsFd, offset: i64, len: i64) {
-    // Write errors are reported by the next fsync.
+    // Ignore errors: the next fsync reports any failed writes.
     let _ = posix_fadvise(file, offset, len, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
 }
 
 /// Holds back the last partial packet of a TCP socket until the socket is shut down.
 pub fn cork(socket: &impl AsFd) {
-    // If this fails, the packet is sent immediately.
+    // Ignore errors: without corking, the packet is simply sent immediately.
     let _ = socket2::SockRef::from(socket).set_tcp_cork(true);
 }
 

@@ -1,4 +1,4 @@
-//! Local processes and ports on Linux.
+//! Linux helpers for managing local processes and ports.
 
 use crate::kernel_file::OWN_STATUS;
 use crate::server::abstract_address;
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// Takes an advisory lock on a port until the result is dropped. Returns `None` if the lock is already held.
 pub fn lock_port(port: u16) -> Option<OwnedFd> {
-    // Like ports, abstract sockets belong to the network namespace, and leave no files.
+    // Use an abstract socket as the lock: like a port, it is scoped to the network namespace and leaves no file behind.
     let name = abstract_address(&format!("balas-port-{port}")).ok()?;
     UnixListener::bind_addr(&name).ok().map(OwnedFd::from)
 }
@@ -28,7 +28,7 @@ pub fn die_with_parent() -> nix::Result<()> {
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)
 }
 
-/// Whether the parent wants a signal to be ignored, as `nohup` does.
+/// Whether this process ignores `signal`, for example because it was started by `nohup`.
 pub fn is_ignored(signal: i32) -> bool {
     let status = OWN_STATUS.read().unwrap_or_default();
     let ignored =
@@ -78,17 +78,17 @@ pub fn in_deleted_directories(parent: &Path, output: &str) -> Vec<(String, Pid)>
 
 /// Distinguishes a process from a later one with the same ID.
 pub struct ProcessIdentity {
-    /// The working directory, which keeps its inode while it is open, even if it is moved or removed.
+    /// The process's working directory. Keeping it open preserves its inode, even if the directory is moved or deleted.
     directory: File,
 }
 
 impl ProcessIdentity {
-    /// Requires: the process [runs in](runs_in) `directory`.
+    /// Captures the identity of a process. Requires: the process [runs in](runs_in) `directory`.
     pub fn of(_pid: Pid, directory: &Path) -> Option<ProcessIdentity> {
         Some(ProcessIdentity { directory: File::open(directory).ok()? })
     }
 
-    /// Whether the process is still running with this ID.
+    /// Whether `pid` still refers to the same running process.
     pub fn runs_as(&self, pid: Pid) -> bool {
         let inode = |found: Metadata| (found.dev(), found.ino());
         let cwd = fs::metadata(format!("/proc/{pid}/cwd")).map(inode);

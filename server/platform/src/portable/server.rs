@@ -1,4 +1,5 @@
-//! Memory, clocks and sockets of a node, without Linux-only calls. `linux/server.rs` documents the interface.
+//! The portable implementation of the server's memory, clock and socket operations. `linux/server.rs` documents the
+//! interface.
 
 use crate::{Remap, ResidentMemory};
 use nix::sys::resource::UsageWho;
@@ -8,10 +9,11 @@ use std::os::fd::AsFd;
 use std::os::unix::net::SocketAddr;
 use sysinfo::{MemoryRefreshKind, System};
 
-/// On macOS, this clock continues while the machine sleeps: see clock_gettime(3).
+/// The monotonic clock, which on macOS keeps running while the machine is suspended. See clock_gettime(3).
 pub const STEADY_CLOCK: ClockId = ClockId::Monotonic;
 
-/// On macOS, a write fails with EPIPE after a reset as well as after an orderly close: see `sosendcheck` in XNU.
+/// False, because macOS does not distinguish a reset from an orderly close: a write fails with EPIPE after either. See
+/// `sosendcheck` in XNU.
 pub const REPORTS_RESETS: bool = false;
 
 pub const THREAD_USAGE: Option<UsageWho> = None;
@@ -29,7 +31,7 @@ pub fn total_memory_bytes() -> Option<u64> {
     Some(system.total_memory()).filter(|&bytes| bytes > 0)
 }
 
-/// Counts mapped files as anonymous memory, because only the sum is available.
+/// Returns the physical memory in use. Only the total is available, so mapped files count as anonymous memory.
 pub fn resident() -> ResidentMemory {
     // Avoid `sysinfo`, which would list all processes on every call.
     let total_bytes = memory_stats::memory_stats().map_or(0, |stats| stats.physical_mem as u64);
@@ -39,7 +41,7 @@ pub fn resident() -> ResidentMemory {
 /// Does nothing, and leaves writeback to the kernel. The final fsync writes any remaining pages.
 pub fn drop_cached_pages(_file: impl AsFd, _offset: i64, _len: i64) {}
 
-/// Does nothing, so the end of the stream follows in a separate packet.
+/// Does nothing, so the FIN is sent in a separate packet after the last data.
 pub fn cork(_socket: &impl AsFd) {}
 
 pub fn abstract_address(_name: &str) -> io::Result<SocketAddr> {

@@ -1,4 +1,4 @@
-//! Local processes and ports, without Linux-only calls. `linux/tools.rs` documents the interface.
+//! Portable helpers for managing local processes and ports. `linux/tools.rs` documents the interface.
 
 use nix::unistd::Pid;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -8,12 +8,14 @@ use std::process::Command;
 use std::time::Duration;
 use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 
-/// Binds the UDP port with the same number. Unlike a lock file, it is shared by all users and leaves nothing behind.
+/// Locks a TCP port by binding the UDP port with the same number. Unlike a lock file, this works across users and
+/// leaves nothing behind.
 pub fn lock_port(port: u16) -> Option<OwnedFd> {
     UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok().map(OwnedFd::from)
 }
 
-/// Also tries to connect, because macOS can bind 127.0.0.1 while another program listens on all addresses.
+/// Whether the port can be bound and nothing accepts connections on it. Binding alone is not enough: macOS allows
+/// binding 127.0.0.1 while another program listens on all addresses.
 pub fn is_port_free(port: u16) -> bool {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let can_bind = TcpListener::bind(address).is_ok();
@@ -25,7 +27,8 @@ pub fn die_with_parent() -> nix::Result<()> {
     Ok(())
 }
 
-/// Tests whether a child survives the signal, because children inherit ignored signals. `sigaction` would need `unsafe`.
+/// Whether this process ignores `signal`. Calling `sigaction` would need `unsafe`, so this tests whether a child
+/// process, which inherits ignored signals, survives the signal.
 pub fn is_ignored(signal: i32) -> bool {
     let shell = Command::new("/bin/sh").args(["-c", &format!("kill -{signal} $$")]).output();
     shell.is_ok_and(|shell| shell.status.success())

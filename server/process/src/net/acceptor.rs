@@ -62,8 +62,8 @@ impl Acceptor<'_> {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
-                    // There are probably no free file descriptors. The client is still waiting to be accepted,
-                    // but there will be no other event for it. So this tries again until it succeeds.
+                    // The process is probably out of file descriptors. Retry until `accept` succeeds, because the
+                    // pending connection will not trigger another event.
                     if !std::mem::replace(&mut has_failed, true) {
                         let reason = strerror(&error);
                         os::log::warning(&format!("Accepting client connection: accept: {reason}"));
@@ -91,7 +91,7 @@ impl Acceptor<'_> {
                         let begun = self.handshakes.begin(registry, &tls.server, stream, ends, counts);
                         begun.unwrap_or_else(log_failure);
                     }
-                    // No error reply can be sent before the TLS handshake.
+                    // Drop the connection silently: an error reply cannot be sent before the TLS handshake.
                     _ => {
                         self.server.stats.rejected_connections.fetch_add(1, Ordering::Relaxed);
                     }
@@ -109,7 +109,7 @@ impl Acceptor<'_> {
         }
     }
 
-    /// Gives a client to an IO thread, unless it is refused.
+    /// Hands a new client to an IO thread, unless the client is refused.
     fn hand_over(&mut self, socket: Socket, ends: ConnAddresses) {
         if let Some(conn) = self.open_connection(socket, ends) {
             // Skip threads beyond the `io-threads` maximum, because they are about to be deactivated.
@@ -162,7 +162,7 @@ fn log_failure(error: io::Error) {
 }
 
 /// Whether the client's certificate has expired. TLS session resumption skips certificate validation and renews the
-/// session, so a session could otherwise outlive its certificate.
+/// session, so without this check a session could outlive its certificate.
 fn has_expired_certificate(socket: &Socket) -> bool {
     let Socket::Tls(_, tls) = socket else { return false };
     let summary = tls.lock().peer_certificate().and_then(CertificateSummary::of);

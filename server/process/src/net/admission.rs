@@ -19,17 +19,18 @@ use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) const TOO_MANY_CLIENTS: ReplyError = ReplyError::fixed("ERR max number of clients reached");
 
-/// A connection that may be opened.
+/// Permission to accept a new connection.
 pub(super) struct Admission {
     pub address_count: Option<AddressPermit>,
-    /// Only an administrator may keep the connection.
+    /// Whether this is a reserved connection beyond `maxclients`, which only an administrator may keep.
     pub is_reserved: bool,
 }
 
-/// Whether a new connection must be refused because threads and other nodes have used up the file descriptors.
+/// Whether a new connection must be refused because file descriptors are nearly exhausted. Threads and links to other
+/// nodes use descriptors too, so this can happen before `maxclients` is reached.
 pub(super) fn lacks_descriptors(settings: &Settings, descriptor: RawFd) -> bool {
-    // The open file limit exceeds `maxclients`, so a lower descriptor cannot be near it. Checking that first usually
-    // saves a system call.
+    // The open file limit exceeds `maxclients`, so a descriptor below `maxclients` cannot be near the limit. Checking
+    // that first usually saves a system call.
     descriptor as usize >= settings.maxclients && limits::is_among_last_files(descriptor)
 }
 
@@ -54,7 +55,7 @@ pub(super) fn admit(
     let is_remote = ip.is_some_and(|ip| !ip.to_canonical().is_loopback());
     let is_open = server.acl.default.rules().needs_no_password;
     if is_open && is_reserved && is_remote {
-        // Without a password, any remote client could claim a reserved connection.
+        // Refuse remote clients: with no password set, any of them could claim a reserved connection.
         return Err(TOO_MANY_CLIENTS);
     }
     if settings.protected_mode && is_open && is_remote {

@@ -5,10 +5,10 @@
 //! | if | then |
 //! |---|---|
 //! | a thread stays busy | it shares its connections with the least busy thread, or with a new one |
-//! | new threads add load but no throughput, as with a hot key | they are parked, with exponential backoff |
+//! | new threads add load but no throughput, as with a hot key | they are parked, and retried with exponential backoff |
 //! | many commands would need exclusive access | no thread is added |
 //! | threads spend too much time on exclusive access | half of them are parked, with the same backoff |
-//! | fewer threads could handle the load | the last ones are parked |
+//! | fewer threads could handle the load | the highest-numbered threads are parked |
 
 use session::Reassignment;
 use std::time::Duration;
@@ -20,17 +20,19 @@ pub(super) const WINDOW: Duration = Duration::from_millis(200);
 const BUSY: f64 = 0.85;
 /// Number of consecutive busy windows before a thread hands off connections.
 const BUSY_WINDOWS: u32 = 2;
-/// How much lower an active thread's load must be for it to receive connections.
+/// An active thread receives connections from a busy thread only if its load is lower by at least this much.
 const MIN_DIFFERENCE: f64 = 0.3;
 /// A window is *calm* if the average load would stay below this fraction with one thread fewer.
 const CALM: f64 = 0.6;
 /// Number of consecutive calm windows before threads are parked.
 const CALM_WINDOWS: u32 = 10;
-/// Number of windows after which newly added threads are evaluated.
+/// The length in windows of a *trial*, which measures whether newly added threads help.
 const TRIAL_WINDOWS: u32 = 3;
-/// If the threads are still busy after a trial, throughput must have grown by this fraction of the ideal, linear gain.
+/// If the threads are still busy after a trial, the trial succeeds only if throughput grew by at least this fraction of
+/// the ideal, linear gain.
 const MIN_GAIN: f64 = 0.1;
-/// If the threads are not busy after a trial, it fails only if throughput fell below this fraction of the earlier rate.
+/// If the threads are not busy after a trial, the trial fails only if throughput fell below this fraction of the
+/// earlier rate.
 const FAILED_RATE: f64 = 0.85;
 /// No thread is added above this many exclusive accesses per second.
 const MAX_EXCLUSIVE_RATE: f64 = 200.0;
@@ -134,7 +136,7 @@ impl Balancer {
     fn judge_trial(&mut self, load: &Load) {
         let Some(trial) = &mut self.trial else { return };
         trial.windows += 1;
-        // The first window began with fewer threads.
+        // Ignore the first window, because it began before the new threads were active.
         if trial.windows > 1 {
             trial.rate = trial.rate.max(load.rate);
         }
@@ -142,7 +144,8 @@ impl Balancer {
         let (before, now) = (trial.threads_before as f64, load.threads.len() as f64);
         let needed =
             if load.total() >= BUSY * now { 1.0 + MIN_GAIN * (now / before - 1.0) } else { FAILED_RATE };
-        // If the total load also fell, the clients sent fewer commands, and the new threads are not the cause.
+        // Blame the new threads for low throughput only if the total load rose. If it fell, the clients simply sent
+        // fewer commands.
         if now > before && trial.rate < needed * trial.rate_before && load.total() > trial.total_before {
             self.limit_for_a_while(trial.threads_before);
         } else if now > before {

@@ -30,7 +30,8 @@ thread_local! {
 pub(super) struct BusyResponder<'t> {
     server: &'t Arc<Server>,
     thread: usize,
-    /// The connections of this thread, unless the script has exclusive access.
+    /// This thread's connections. `None` if the script has exclusive access, which provides the connections of all
+    /// threads.
     own: Option<&'t mut IoState>,
     work: Option<Box<BusyState>>,
 }
@@ -154,13 +155,13 @@ fn serve(worker: &mut Worker, guard: &mut BatchGuard<'_>, conn: &mut Conn) {
     if conn.is_master() || conn.is_waiting() || is_closing {
         return;
     }
-    // Also send replies from earlier in the script's own batch.
+    // First send any replies still pending from the batch in which the script started.
     let result = if conn.is_sent() { Ok(()) } else { worker.flush(guard, conn) };
     if result.and_then(|()| worker.read_and_run(guard, conn)).is_ok() {
         return;
     }
     worker.outbox.discard_replies();
-    // A peer that has closed only its sending half may still get replies that wait for the AOF.
+    // Keep a half-closed connection open: the peer can still receive replies that are waiting for the AOF.
     if !conn.peer_closed() {
         conn.abort();
         if conn.may_close_gracefully() {
@@ -169,7 +170,7 @@ fn serve(worker: &mut Worker, guard: &mut BatchGuard<'_>, conn: &mut Conn) {
     }
 }
 
-/// Notices when a replica disconnects. Its commands are only read, and run later.
+/// Reads from a replica to detect a disconnect. Any commands received are buffered to run after the script.
 fn read_replica(buffer: &mut [u8], replication: &Arc<Replication>, conn: &mut Conn) {
     if let Ok(0) = conn.read_ahead(buffer) {
         replication.connection_ended(conn);

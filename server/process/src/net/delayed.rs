@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// Maximum interval between checks of a delayed user's rate limits, because raising a limit can end the delay early.
 const CHECK_MS: i64 = 100;
 
-/// The delayed clients of the thread, by user.
+/// An IO thread's delayed clients, grouped by user.
 #[derive(Default)]
 pub(super) struct DelayedClients(Vec<DelayedUser>);
 
@@ -17,7 +17,7 @@ struct DelayedUser {
     resume_ms: i64,
     /// The IDs of the user's delayed clients, longest-waiting first. Some may have disconnected.
     clients: VecDeque<u64>,
-    /// The number of clients that may still continue in this round.
+    /// How many more of the user's clients may resume in this round.
     left_in_round: usize,
 }
 
@@ -27,7 +27,7 @@ impl DelayedClients {
         self.0.is_empty()
     }
 
-    /// Returns the milliseconds until a client may continue; `None` if none is delayed.
+    /// Returns the milliseconds until the delayed clients should next be checked, or `None` if there are none.
     pub(super) fn next_ms(&self) -> Option<u64> {
         let resume_ms = self.0.iter().map(|user| user.resume_ms).min()?;
         Some(u64::try_from(resume_ms - clock::steady_ms()).unwrap_or(0))
@@ -44,14 +44,15 @@ impl DelayedClients {
         }
     }
 
-    /// Begins a round, in which each client continues at most once.
+    /// Begins a round of `pop` calls, in which each client is resumed at most once.
     pub(super) fn begin_round(&mut self) {
         for user in &mut self.0 {
             user.left_in_round = user.clients.len();
         }
     }
 
-    /// Removes and returns the next client whose user has budget available. Returns `None` at the end of the round.
+    /// Removes and returns the next client whose user is back within its rate limits. Returns `None` at the end of the
+    /// round.
     pub(super) fn pop(&mut self) -> Option<u64> {
         let client = self.0.iter_mut().find_map(DelayedUser::pop);
         if client.is_none() {

@@ -9,7 +9,7 @@ use stats::ThreadStats;
 use std::sync::Arc;
 use threads::OrderedGuard;
 
-/// A batch that has run for longer than this will probably not end soon.
+/// A batch that has run this long is unlikely to end soon, so `try_with_exclusive` does not wait for it.
 const SLOW_BATCH_MS: i64 = 20;
 
 /// One batch of commands on an IO thread. Holds the thread's gate lock, which prevents exclusive access.
@@ -65,9 +65,9 @@ impl<'s> BatchGuard<'s> {
         result
     }
 
-    /// Like [`BatchGuard::with_exclusive`], for use while serving a connection. If another thread's slow script takes the
-    /// gate in the meantime, the new batch runs without the lock, because the script's thread cannot reach this
-    /// connection to serve it.
+    /// Like [`BatchGuard::with_exclusive`], for use while serving a connection. If another thread's slow script takes
+    /// the gate in the meantime, the new batch runs without the lock instead of waiting. The script's thread cannot
+    /// reach the connection that this thread holds, so this thread must keep serving it.
     pub(super) fn with_exclusive_for_client<R>(
         &mut self,
         f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
@@ -80,14 +80,15 @@ impl<'s> BatchGuard<'s> {
         result
     }
 
-    /// Requires: the thread has released its lock.
+    /// Runs `f` with exclusive access, or returns `None` if a slow script prevents that. Requires: this thread has
+    /// released its gate lock.
     fn run_exclusively<R>(&self, f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R) -> Option<R> {
         let exclusive = self.server.gate.enter_exclusive_unless(|| self.server.data.busy().is_any());
         exclusive.map(|mut exclusive| f(&mut exclusive, &mut Batch::begin(self.server)))
     }
 
-    /// Runs `f` with exclusive access, unless all clients would have to wait for a slow command of another thread. Then
-    /// begins a new batch. Returns whether `f` has run.
+    /// Tries to run `f` with exclusive access, then begins a new batch. Skips `f` if another thread is running a slow
+    /// command, because waiting for that command would block all clients. Returns whether `f` ran.
     pub(super) fn try_with_exclusive(&mut self, f: impl FnOnce(&mut Exclusive<'s>)) -> bool {
         let server = self.server;
         self.cell = None;
@@ -106,7 +107,7 @@ impl<'s> BatchGuard<'s> {
     }
 
     /// Whether a client's output must wait for the invalidation messages caused by its writes. Always false during a
-    /// slow script, which can delay those messages indefinitely, so that SCRIPT KILL gets through.
+    /// slow script: the script can delay those messages indefinitely, and SCRIPT KILL must still get through.
     #[inline]
     pub(super) fn holds_for_receipt(&self, conn: &Conn) -> bool {
         conn.session().awaits_receipt() && !self.server.data.busy().is_any()

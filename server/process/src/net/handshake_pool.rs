@@ -7,7 +7,7 @@ use std::num::NonZero;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 
-/// There is one thread for each core, up to this number.
+/// The pool has one thread per core, up to this limit.
 const THREADS_MAX: usize = 4;
 
 /// Threads that take jobs from one queue, and wake the acceptor for each result.
@@ -17,7 +17,7 @@ pub(super) struct HandshakePool<Job, Done> {
 }
 
 impl<Job: Send + 'static, Done: Send + 'static> HandshakePool<Job, Done> {
-    /// Starts the threads. A result causes an event with `token`.
+    /// Starts the threads. Each completed job wakes the poller with an event for `token`.
     pub(super) fn start(registry: &Registry, token: Token, work: fn(Job) -> Done) -> io::Result<Self> {
         let (jobs, queue) = channel();
         let (done, results) = channel();

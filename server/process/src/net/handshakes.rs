@@ -32,7 +32,7 @@ pub(super) struct ConnAddresses {
     pub ip: Option<IpAddr>,
 }
 
-/// Counts a handshake against its address's limits until dropped.
+/// A guard that counts a handshake toward the limits for the client's IP address.
 pub(super) struct HandshakePermit {
     _among_connections: Option<AddressPermit>,
     _among_handshakes: AddressPermit,
@@ -47,7 +47,7 @@ struct Handshake {
     _counts: HandshakePermit,
 }
 
-/// A handshake after a step, and whether it has finished.
+/// The result of `step`: the handshake, and whether it is complete.
 type HandshakeStepResult = (Box<Handshake>, io::Result<bool>);
 
 /// The clients that have not finished their handshake.
@@ -61,7 +61,7 @@ pub(super) struct Handshakes {
     addresses: ConnectionsByAddress,
 }
 
-/// A client after its handshake.
+/// The socket and addresses of a client that has completed its handshake.
 pub(super) type FinishedHandshake = (Socket, ConnAddresses);
 
 impl Handshakes {

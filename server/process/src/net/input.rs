@@ -1,4 +1,4 @@
-//! Reads from the sockets of clients.
+//! Reads input from client sockets.
 
 use super::Closed;
 use super::guard::BatchGuard;
@@ -20,14 +20,14 @@ const MOST_WAITING_BYTES: usize = 1 << 20;
 #[derive(Default)]
 pub(super) struct Input {
     pub buffer: Box<[u8]>,
-    /// `None` while it is in use.
+    /// The thread's reusable parser, or `None` while it is in use.
     parser: Option<Box<Parser>>,
-    /// Tokens of connections with an interrupted pipeline, or whose sockets may have more data. The next batch serves them,
-    /// so an event for new data does not cause another read.
+    /// Tokens of connections with an interrupted pipeline, or whose sockets may have more data. The next batch serves
+    /// these connections anyway, so readable events for them are ignored.
     pub unread: BTreeSet<usize>,
 }
 
-/// The state of parsing the input of one connection.
+/// The parser state for one connection's input.
 #[derive(Default)]
 pub(super) struct Parser {
     pub progress: RequestParser,
@@ -71,7 +71,7 @@ impl Input {
                 return Err(Closed);
             }
         };
-        // Events are edge-triggered, so none will report the remaining data or EOF.
+        // Schedule another read: events are edge-triggered, so no event will report the remaining data or EOF.
         if more || conn.peer_closed() {
             self.unread.insert(conn.token());
         }
@@ -89,7 +89,7 @@ impl Input {
         Ok(0)
     }
 
-    /// Returns a parser that continues where the last one for this connection has stopped.
+    /// Takes the thread's parser, and restores its state if the connection has a partially parsed command.
     #[inline]
     pub(super) fn begin_parsing(&mut self, conn: &mut Conn) -> Box<Parser> {
         let mut parser = self.parser.take().unwrap_or_default();
@@ -100,7 +100,7 @@ impl Input {
         parser
     }
 
-    /// Takes the parser back. The connection keeps the progress of an incomplete command.
+    /// Puts the parser back for reuse. The state of a partially parsed command is saved in the connection.
     #[inline]
     pub(super) fn end_parsing(&mut self, conn: &mut Conn, mut parser: Box<Parser>) {
         if parser.progress.is_fresh() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) {

@@ -29,7 +29,7 @@ pub(super) struct IoThread {
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) worker: Worker,
     pub(super) waits: WaitingClients,
-    /// The connections to move to other threads after the next batches.
+    /// A pending plan to move connections to other threads, carried out between batches.
     pub(super) plan: Option<ReassignmentPlan>,
 }
 
@@ -74,7 +74,8 @@ impl IoThread {
             let began = self.worker.executor.start_batch();
             self.worker.meter.start_batch(began, server.gate.threads());
             self.worker.outbox.phase = Phase::Serving;
-            // Handle mail before new commands, because clients may already know about the events that it reports.
+            // Handle mail before new commands: a client may already know of an event reported in the mail, and expect
+            // its next command to see the effect.
             if has_mail {
                 self.read_mail(&mut guard, &mut mail);
             }
@@ -116,7 +117,7 @@ impl IoThread {
         {
             self.worker.outbox.phase = Phase::Collecting;
         }
-        // Long replies that begin in this batch continue only in the next one.
+        // Record the unfinished long replies now, so that any started in this batch are not continued until the next.
         let unwritten = self.worker.outbox.unwritten();
         let unwritten = (!unwritten.is_empty()).then(|| unwritten.clone());
         self.serve_sockets(guard, events);
@@ -139,8 +140,8 @@ impl IoThread {
         }
     }
 
-    /// Sends output whose writes have reached the in-sync replicas. The thread that commits further writes wakes this
-    /// one by mail.
+    /// Sends the replies whose writes are committed, meaning that they have reached the in-sync replicas. When another
+    /// thread commits more writes, it wakes this thread by mail.
     #[inline(never)]
     fn flush_committed(&mut self, guard: &mut BatchGuard<'_>) {
         let commits = guard.server.data.commits();
@@ -226,7 +227,8 @@ impl IoThread {
         }
     }
 
-    /// Sends the replies whose writes are in the AOF now. The `aof` thread sends a message when there are more.
+    /// Sends the held-back replies whose writes have reached the AOF. The `aof` thread wakes this thread when more can
+    /// be sent.
     #[inline]
     pub(super) fn flush_held(&mut self, guard: &mut BatchGuard<'_>) {
         while self.worker.outbox.has_held() {
@@ -317,16 +319,17 @@ impl IoThread {
             session.end_command(&mut replies.bytes, 0);
         }
         if matches!(wait, Wait::HandedOver) {
-            // The closed connection tells the client that the session has ended.
+            // Another thread had taken over this client, and is done. Close the connection to tell the client that the
+            // session has ended.
             session.close_after_reply();
         }
         guard.batch.update_pauses(guard.server);
-        // Send pending output first, so that new commands do not use up the user's rate limit before it is sent.
+        // Send pending output first, before new commands can use up the user's rate limit.
         let result = if conn.is_sent() { Ok(()) } else { worker.send_replies(guard, &mut conn) };
         let result = result.and_then(|()| worker.run_kept_input(guard, &mut conn));
         self.put_back(guard, conn, result);
         if was_suspended {
-            // No new event will report the data that arrived while reading was suspended.
+            // Read now: no new event will report the data that arrived while reading was suspended.
             self.serve(guard, token, Readiness::READABLE);
         }
     }
@@ -383,14 +386,14 @@ impl IoThread {
     /// Begins to serve a new connection.
     pub(super) fn open(&mut self, guard: &mut BatchGuard<'_>, mut conn: Box<Conn>) {
         conn.session_mut().start_on(self.index);
-        // The ACL rules may have changed since the connection was accepted.
+        // Refresh the permissions: the ACL rules may have changed since the connection was accepted.
         conn.session_mut().refresh_permissions(&guard.server.acl);
         guard.state().reserve(&mut conn);
         if self.watch_socket(&mut conn).is_err() {
             return self.close(guard, conn);
         }
         self.worker.executor.stats.connections.add(1);
-        // Data in the socket triggers an event, but data that is already buffered does not.
+        // Schedule a read if input may already be buffered, because only data still in the socket triggers an event.
         if !conn.input().is_empty() || conn.is_interrupted() || conn.session().is(SessionFlags::TLS) {
             self.worker.input.unread.insert(conn.token());
         }
@@ -415,7 +418,8 @@ impl IoThread {
         server.data.forget_waiter(conn.session_mut());
         if self.waits.end(&server.stats, conn).is_some_and(|waiting| matches!(waiting.wait, Wait::HandedOver))
         {
-            // The thread that took over this client holds a duplicate of the socket, and must stop too.
+            // The thread that took over this client holds a duplicate of the socket. Shut the socket down to stop that
+            // thread too.
             conn.socket().shutdown();
         }
         server.stats.connected.fetch_sub(1, Ordering::Relaxed);
@@ -432,7 +436,7 @@ impl IoThread {
     }
 }
 
-/// The events of a socket.
+/// The readiness flags of a socket event.
 #[derive(Clone, Copy)]
 struct Readiness {
     readable: bool,

@@ -1,4 +1,4 @@
-//! The limits of one connection: its buffers, and the time for which it may be idle.
+//! Per-connection limits on buffer sizes and idle time.
 
 use super::Closed;
 use commands::{Batch, note_disconnection};
@@ -15,9 +15,9 @@ const UNAUTHENTICATED_OUTPUT_BYTES: usize = SMALL_REPLIES_BYTES + 1024;
 const LOGIN_MS: i64 = 10_000;
 /// How long a half-closed connection is kept without progress.
 const LINGER_MS: i64 = 10_000;
-/// Replaces `LINGER_MS` during a search, which occupies a core.
+/// A shorter `LINGER_MS` for a client that is waiting for a search, because the search keeps a core busy.
 const SEARCH_LINGER_MS: i64 = 1_000;
-/// The maximum query buffer before authentication: an AUTH with the longest name and password.
+/// The query buffer limit before authentication: enough for an AUTH with the longest user name and password.
 const UNAUTHENTICATED_INPUT_BYTES: usize = 33 * 1024;
 
 /// Whether the output buffer of a client exceeds its limits.
@@ -66,7 +66,8 @@ fn limit_of<'s>(settings: &'s Settings, conn: &Conn) -> &'s BufferLimit {
     ClientType::of(conn.session()).output_limit(settings)
 }
 
-/// Whether a client must be disconnected, because it has done nothing for too long.
+/// Whether a client must be disconnected for staying idle, unauthenticated or half-closed for too long. `is_full` means
+/// that `maxclients` has been reached.
 pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
     let idle_ms = batch.settings.timeout_seconds as i64 * 1000;
     is_idle(conn, batch.real_ms, idle_ms)
@@ -74,8 +75,8 @@ pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
         || has_lingered(conn, batch.real_ms, is_full)
 }
 
-/// Whether a half-closed connection has waited long enough for its last replies. Most such clients have timed out, and
-/// their reconnects would exhaust `maxclients` while a disk hangs.
+/// Whether a half-closed connection has waited too long for its last replies. Most such clients have timed out and will
+/// reconnect, so keeping their old connections while a disk hangs would exhaust `maxclients`.
 fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
     if conn.peer_closed() && matches!(conn.wait(), Some(Wait::Delayed | Wait::Search | Wait::Backlog)) {
         return is_full || is_abandoned(conn, now_ms);
@@ -116,8 +117,8 @@ fn is_idle(conn: &Conn, now_ms: i64, idle_ms: i64) -> bool {
         && conn.feed().is_none()
 }
 
-/// Whether a connection must be closed to make room for others: its client has not authenticated in time, and
-/// `maxclients` is reached. As long as there is room, clients may take any time.
+/// Whether a client has taken too long to authenticate, and must be closed to make room for others. The deadline
+/// applies only to reserved connections, or when `maxclients` has been reached.
 fn has_login_timed_out(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
     now_ms - conn.session().created_ms() > LOGIN_MS
         && (conn.session().is(SessionFlags::RESERVED) || is_full && conn.session().is_anonymous())

@@ -1,4 +1,4 @@
-//! Parses a pipeline before it runs, so that the memory of its keys can be prefetched.
+//! Parses pipelined commands ahead of execution, so that their keys can be prefetched into the CPU cache.
 
 use keyspace::Db;
 use keyspace::hash::hash;
@@ -7,7 +7,8 @@ use protocol::{Argv, Slot};
 
 /// The maximum number of commands parsed ahead. A core can handle about this many cache misses in parallel.
 const DEPTH: usize = 16;
-/// If this many consecutive commands use one slot, they probably name members of one collection, which are prefetched too.
+/// If this many consecutive commands use the same slot, they probably access the same collection, so the members that
+/// they name are prefetched too.
 const MIN_RUN: usize = 4;
 /// Argument lists with a larger capacity than this are freed instead of reused.
 const KEPT_RANGES: usize = 64;
@@ -26,7 +27,7 @@ pub(super) struct Lookahead {
 #[derive(Default)]
 pub(super) struct ParsedCommand {
     pub consumed: usize,
-    /// The offset in the input of [`Lookahead::fill`].
+    /// The command's offset in the buffer passed to [`Lookahead::fill`].
     start: usize,
     progress: RequestParser,
     /// The slot of the first argument, if it is known.
@@ -49,7 +50,7 @@ impl ParsedCommand {
 }
 
 impl Lookahead {
-    /// Returns the next command. If the caller cannot run it, it must call [`Lookahead::clear`].
+    /// Returns the next command. A caller that cannot run the command must call [`Lookahead::clear`].
     #[inline]
     pub(super) fn pop(&mut self) -> Option<&ParsedCommand> {
         let command = self.commands[..self.len].get(self.next)?;
@@ -63,8 +64,8 @@ impl Lookahead {
         (self.next, self.len) = (0, 0);
     }
 
-    /// Parses the complete commands at the beginning of `data`. Stops at anything else. The argument at `key_index` is
-    /// probably a key.
+    /// Parses up to `DEPTH` commands from the start of `data`, and prefetches their keys. Stops at anything that is not
+    /// a complete RESP command. `key_index` is the index of the argument most likely to be a key.
     pub(super) fn fill(&mut self, data: &[u8], limits: &Limits, db: Option<&Db>, key_index: usize) {
         self.clear();
         let mut at = 0;
@@ -91,7 +92,7 @@ impl Lookahead {
         }
     }
 
-    /// Prefetches the memory of the probable key of each command.
+    /// Prefetches each command's key, assuming that it is the argument at `key_index`.
     fn prefetch(&mut self, data: &[u8], db: &Db, key_index: usize) {
         let commands = &mut self.commands[..self.len];
         self.keys.clear();
@@ -99,7 +100,7 @@ impl Lookahead {
             if let Some(key) = command.argument(data, key_index) {
                 let slot = Slot::of(key);
                 command.slot = (key_index == 1).then_some(slot);
-                // If consecutive commands use one slot, its memory is in the cache already.
+                // Skip a key in the same slot as the previous key: that slot's memory will already be cached.
                 if self.keys.last().is_none_or(|&(last, _)| last != slot) {
                     self.keys.push((slot, hash(key)));
                 }

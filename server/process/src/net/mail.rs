@@ -14,14 +14,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use store::shard_channel_gone;
 
 impl IoThread {
-    /// Handles messages from other threads, with `mail` as a buffer.
+    /// Drains the mailbox and handles its messages, using `mail` as a scratch buffer.
     pub(super) fn read_mail(&mut self, guard: &mut BatchGuard<'_>, mail: &mut Vec<Mail>) {
         self.mailbox.take(mail);
         let settings = &guard.batch.settings;
         let mut plain_left = settings.max_new_connections_per_cycle;
         let mut tls_left = settings.max_new_tls_connections_per_cycle;
         let mut later = Vec::new();
-        // Dropping a receipt confirms delivery, so keep these until their messages have been flushed.
+        // Dropping a receipt confirms delivery, so keep the receipts until their messages have been flushed.
         let mut receipts = Vec::new();
         for message in mail.drain(..) {
             if let Mail::Connection(conn) = &message {
@@ -47,7 +47,8 @@ impl IoThread {
     /// invalidations for this thread's own clients go out in the same batch.
     #[inline]
     pub(super) fn send_own_invalidations(&mut self, guard: &mut BatchGuard<'_>, mail: &mut Vec<Mail>) {
-        /// The longest chain of messages: `Broadcast`, `Invalidate`, `Redirected`, `Confirmed`.
+        /// The length of the longest chain of messages that trigger one another: `Broadcast`, `Invalidate`,
+        /// `Redirected`, `Confirmed`.
         const STEPS: usize = 4;
         if self.worker.outbox.take_awaits_mail() {
             for _ in 0..STEPS {
@@ -157,7 +158,8 @@ impl IoThread {
         }
     }
 
-    /// Resumes a client once the invalidation messages caused by its writes no longer hold it back.
+    /// Resumes a client that was waiting for the invalidations caused by its writes to be sent. Does nothing if the
+    /// client must keep waiting.
     fn release(&mut self, guard: &mut BatchGuard<'_>, token: usize) {
         self.work_on(guard, token, |worker, guard, conn| {
             if guard.holds_for_receipt(conn) {
@@ -183,7 +185,8 @@ impl IoThread {
         });
     }
 
-    /// Like [`IoThread::push`], for output that can contain shared strings or reveal uncommitted writes.
+    /// Like [`IoThread::push`], but the output may contain shared strings, and is held back until the replicas have
+    /// acknowledged the writes up to `ticket`.
     fn push_to_output(
         &mut self,
         guard: &mut BatchGuard<'_>,
@@ -214,8 +217,9 @@ impl IoThread {
         });
     }
 
-    /// Disconnects clients that have been idle or over their soft output limit for too long, and waiting clients if
-    /// this node is [gone](ServiceLevel::Gone). Updates the memory accounting for the rest.
+    /// Disconnects clients that have been idle or over their soft output limit for too long. Also disconnects waiting
+    /// clients if this node has [stopped serving](ServiceLevel::Gone) after an AOF failure. Updates the memory
+    /// accounting for the remaining clients.
     fn sweep(&mut self, guard: &mut BatchGuard<'_>) {
         let server = guard.server;
         let now_ms = guard.batch.real_ms;
@@ -240,12 +244,13 @@ impl IoThread {
         }
         for token in to_check {
             if guard.state().get(token).is_some_and(|conn| conn.session().receipt().is_some()) {
-                // Recheck the wait, because it is waived if a slow script is delaying the invalidations.
+                // Recheck whether the client must still wait for its invalidations: the wait is waived during a slow
+                // script.
                 self.release(guard, token);
             }
             self.work_on(guard, token, |worker, guard, conn| {
                 if must_leave(conn) || limits::has_timed_out(&guard.batch, conn, is_full) {
-                    // Otherwise the half-closed connection would stay open for its held replies.
+                    // Force the close, or a half-closed connection would stay open until its held replies were sent.
                     if conn.peer_closed() {
                         conn.close_asap();
                     }
@@ -269,7 +274,8 @@ impl IoThread {
     }
 }
 
-/// Whether a client waits for a reply or for messages, and so would not notice that this node is [gone](ServiceLevel::Gone).
+/// Whether a client is waiting for a reply or for Pub/Sub messages, and so would not notice that this node has [stopped
+/// serving](ServiceLevel::Gone).
 fn is_waiting_on_node(conn: &Conn) -> bool {
     const SERVERS: SessionFlags =
         SessionFlags::SENTINEL.union(SessionFlags::MASTER).union(SessionFlags::REPLICA);

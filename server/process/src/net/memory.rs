@@ -15,7 +15,7 @@ const SMALLEST_BITS: u32 = 15;
 /// The delay before another attempt, if disconnecting clients did not free enough memory.
 const RETRY_MS: i64 = 100;
 
-/// A thread's state for `maxmemory-clients` and for the limits of users.
+/// An IO thread's state for enforcing `maxmemory-clients` and per-user memory limits.
 #[derive(Default)]
 pub(super) struct ClientEviction {
     /// The last seen value of `maxmemory-clients`. A changed limit is enforced immediately.
@@ -29,7 +29,7 @@ pub(super) struct ClientEviction {
 }
 
 impl ClientEviction {
-    /// Counts the memory of a connection, if a limit applies to it.
+    /// Updates the memory accounting for a connection, if a memory limit applies to it.
     #[inline]
     pub(super) fn count(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) {
         let is_user_limited = guard.limits_user_of(conn)
@@ -51,8 +51,8 @@ impl ClientEviction {
         }
     }
 
-    /// Whether `maxmemory-clients` or the limit of this client's user is exceeded. If so, the caller interrupts the
-    /// pipeline, which resumes after eviction unless this client was evicted.
+    /// Whether `maxmemory-clients` or the memory limit of this client's user is exceeded. If so, the caller interrupts
+    /// the client's pipeline so that eviction can run. The pipeline resumes afterward, unless this client was evicted.
     pub(super) fn is_reached(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> bool {
         self.count(guard, conn);
         let limit_bytes = guard.batch.settings.client_memory_limit_bytes;

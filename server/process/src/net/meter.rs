@@ -1,4 +1,4 @@
-//! Counts what users consume on this thread, and enforces their limits.
+//! Measures each ACL user's resource usage on this thread, and enforces per-user rate limits.
 //!
 //! ```text
 //!                 within its rates ──▶ its sockets are read, its commands run ──▶ its budget decreases
@@ -26,8 +26,9 @@ use std::time::{Duration, Instant};
 const COMMANDS_PER_CHECK: u64 = 64;
 /// The maximum time between budget checks for a user with a CPU limit. Running commands are not interrupted.
 const TIME_PER_CHECK: Duration = Duration::from_millis(1);
-/// Each connection may run this many probes per second without a delay, so that a server does not look dead because of the
-/// limits of a user. A probe is a short command about the connection itself, such as PING, AUTH or CLIENT SETNAME.
+/// The number of probes per second that each connection may run regardless of its user's rate limits, so that
+/// throttling does not make the server look dead. A *probe* is a short connection management command, such as PING,
+/// AUTH or CLIENT SETNAME.
 const PROBES_PER_SECOND: u8 = 5;
 const PROBE_BYTES_MAX: usize = 512;
 
@@ -36,14 +37,15 @@ pub(super) struct UsageMeter {
     stats: Arc<ThreadStats>,
     /// The instant up to which the thread's time counters are current.
     counted_until: Instant,
-    /// `None` for the master, for commands between nodes, and for clients that have not authenticated.
+    /// The usage record of the user being served. `None` for the master link, commands between nodes and
+    /// unauthenticated clients.
     usage: Option<Arc<Usage>>,
     /// The thread's counters when it began to work for this user, or at its last report.
     before: UsageDelta,
     /// The result of [`UsageMeter::cpu_nanos`] when `before` was sampled.
     cpu_nanos_before: Option<u64>,
     has_other_threads: bool,
-    /// When the thread has run this many commands in total, the budgets must be checked.
+    /// The thread's total command count at which the next budget check is due.
     check_at: u64,
     /// With a CPU limit, the deadline for the next budget check.
     check_time: Option<Instant>,
@@ -68,7 +70,7 @@ impl UsageMeter {
         }
     }
 
-    /// Must be called when a batch begins.
+    /// Starts timing a batch of commands. Must be called at the start of every batch.
     pub(super) fn start_batch(&mut self, now: Instant, threads: usize) {
         self.has_other_threads = threads > 1;
         self.counted_until = now;
@@ -137,14 +139,14 @@ impl UsageMeter {
         !conn.is_waiting() && conn.input().is_empty() && conn.is_sent() || !self.is_delayed(conn)
     }
 
-    /// Whether a client with limits may run the command at the beginning of `input` now. If not, it is delayed.
+    /// Whether a rate-limited client may now run the first command in `input`. If not, delays the client.
     pub(super) fn may_run(&mut self, conn: &mut Conn, input: &[u8]) -> bool {
         if input.is_empty() || !self.is_check_due() {
             return true;
         }
         let next = peek(input);
         let is_exempt = next.is_some_and(|(command, _)| is_between_nodes(conn.session(), command));
-        // An exempt command leaves the check due, so the next command is examined here too.
+        // The exemption covers only this command. The budget check stays due, so the next command is examined here too.
         conn.session_mut().switch(ClientMode::BetweenNodes, is_exempt);
         self.work_for(conn.session());
         let is_probe = next.is_some_and(|(command, is_short)| {
@@ -193,8 +195,9 @@ impl UsageMeter {
     }
 }
 
-/// Whether a command is part of replication, a backup, a slot migration or a cross-shard search. Delaying it would hold
-/// up other users. Only users with permission to replicate are exempt, since replicas are never delayed anyway.
+/// Whether a command is part of replication, a backup, a slot migration or a cross-shard search. Such commands are
+/// exempt from rate limits, because delaying them would hold up other users. The exemption requires permission to
+/// replicate, which already lets a user avoid delays by acting as a replica.
 fn is_between_nodes(session: &Session, command: &Command) -> bool {
     let is_of_node = match command.full_name.as_str() {
         "replconf" | "psync" | "sync" => true,

@@ -1,4 +1,4 @@
-//! Sockets: the acceptor, the IO threads and their connections.
+//! Client networking: the acceptor, the IO threads and their connections.
 //!
 //! ```text
 //!  IoPool                                 starts threads, and lets its Balancer decide how many are in use
@@ -38,5 +38,5 @@ pub use acceptor::accept_forever;
 use io_thread::IoThread;
 pub use pool::IoPool;
 
-/// The connection must be closed.
+/// An error indicating that the connection must be closed.
 struct Closed;

@@ -1,4 +1,4 @@
-//! Sends the output of connections: replies, messages and acknowledgements.
+//! Sends each connection's output: replies, push messages and acknowledgments.
 //!
 //! ```text
 //!  replies to the current client ──┐                         ┌─▶ the socket, up to a number of bytes
@@ -8,8 +8,8 @@
 //!                                                                  the invalidations are sent · the writes are committed
 //! ```
 //!
-//! All other code only appends to these two buffers. [`Outbox::allowance`] is the one place that decides whether output
-//! must wait.
+//! All other code only appends to the two buffers on the left. [`Outbox::allowance`] is the one place that decides
+//! whether output must wait.
 //!
 //! With synchronous replication, a write is *committed* once the in-sync replicas have acknowledged it. A *ticket* is
 //! the write log offset that must be committed before some output may be sent.
@@ -38,8 +38,8 @@ use write_log::ReplyGate;
 
 /// Replies are sent in the middle of a pipeline if they exceed this size.
 const FLUSH_BYTES: usize = 256 * 1024;
-/// After this many bytes of a long reply, the other clients are served first. Otherwise, a client that reads fast would
-/// occupy the thread until the end of the reply.
+/// The maximum number of bytes of a long reply to send before yielding to other clients. Without this limit, a fast
+/// reader would occupy the thread until its whole reply was sent.
 const WRITE_BYTES: usize = 2 << 20;
 /// The largest reply that is deferred in `Phase::Collecting`. Copying more would cost more than batching saves.
 const COLLECTED_BYTES: usize = 1024;
@@ -47,16 +47,17 @@ const COLLECTED_BYTES: usize = 1024;
 /// The thread's current activity, which determines whether output can be deferred.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// The thread runs commands, and will send deferred output at the end of the batch.
+    /// The thread is running commands, and will send deferred output at the end of the batch.
     Serving,
-    /// Like `Serving`, and several clients have sent commands, so small replies are deferred. A client on the same machine
-    /// then finds all replies when it wakes up, and is not woken up for each of them.
+    /// Like `Serving`, but several connections have sent commands, so small replies are deferred and sent together. A
+    /// local process with many connections then wakes up once for all its replies, instead of once per reply.
     Collecting,
-    /// The thread ends the batch.
+    /// The thread is sending deferred output at the end of the batch.
     Flushing,
-    /// The thread closes the connection, so no output can be deferred.
+    /// The thread is closing the connection, so no output can be deferred.
     Closing,
-    /// The thread runs a slow script. The slots of the script are locked, so nothing can be sent to replicas.
+    /// The thread is serving clients during a slow script. The script's slots are locked, so nothing can be sent to
+    /// replicas.
     BesideScript,
 }
 
@@ -72,9 +73,9 @@ enum SendAllowance {
 /// The event that output waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum HoldUntil {
-    /// The AOF has the log up to [`Conn::held_until`].
+    /// The AOF contains the write log up to the offset [`Conn::held_until`].
     OnDisk,
-    /// The in-sync replicas have the writes of the first ticket in [`Conn::uncommitted`].
+    /// The first ticket in [`Conn::uncommitted`] is committed.
     Committed,
     /// The invalidation messages for the client's writes have been sent.
     Confirmed,
@@ -88,23 +89,27 @@ enum HoldUntil {
 pub(super) struct Outbox {
     /// New replies for the client being served. Empty between clients.
     pub replies: Replies,
-    /// Accounts for the extra capacity that a long reply left in `replies`, so that it causes no key eviction.
+    /// Counts the extra capacity that a long reply left in `replies` as temporary memory, so that it does not trigger
+    /// key eviction.
     pub spare: MemoryCharge,
     /// The number of new reply bytes already moved to the connection: everything through the last large string.
     string_bytes: usize,
     pub phase: Phase,
     /// Tokens of connections that wait for [`HoldUntil::EndOfBatch`].
     deferred: Vec<usize>,
-    /// Tokens of connections that wait for [`HoldUntil::NextBatch`]. Their sockets get no event.
+    /// Tokens of connections waiting for [`HoldUntil::NextBatch`]. Their sockets are still writable, so no event will
+    /// trigger the next write.
     unwritten: BTreeSet<usize>,
-    /// Tokens of connections that wait for [`HoldUntil::OnDisk`], and the lowest and highest offset that they wait for.
+    /// Tokens of connections waiting for [`HoldUntil::OnDisk`]. `held_from` and `held_until` are the lowest and highest
+    /// log offsets that they are waiting for.
     held: Vec<usize>,
     held_from: u64,
     held_until: u64,
-    /// A held reply depends on log entries from other threads, so this batch must trigger an AOF write. The cron thread
-    /// does not trigger one for its own entries, such as PINGs to replicas.
+    /// Set if a held reply depends on log entries from other threads. This batch must then trigger an AOF write,
+    /// because the cron thread does not trigger one for its own entries, such as PINGs to replicas.
     awaits_log: bool,
-    /// Output was held for invalidation messages, which may be in this thread's own mailbox.
+    /// Set if output is waiting for invalidation messages to be sent. Those messages may be in this thread's own
+    /// mailbox.
     awaits_mail: bool,
     pub commits: CommitWaits,
     stats: Arc<ThreadStats>,
@@ -129,7 +134,8 @@ impl Outbox {
         }
     }
 
-    /// Returns the size of the new replies if they must be sent before the next command.
+    /// Returns the size of the new replies if it has reached `FLUSH_BYTES`, in which case they must be sent before the
+    /// next command runs.
     #[inline]
     pub(super) fn overflow(&self) -> Option<usize> {
         Some(self.replies.bytes.len() + self.string_bytes).filter(|&bytes| bytes >= FLUSH_BYTES)
@@ -165,7 +171,8 @@ impl Outbox {
                 self.deferred.push(conn.token());
             }
         }
-        // Existing output is already waiting for an event. Flush it early only to disconnect a client over its limit.
+        // If the buffer already had output, a flush is already pending. Schedule another only to disconnect a client
+        // that is over its limit.
         let is_due = if was_empty { !conn.output().is_empty() } else { is_over_limit(&guard.batch, conn) };
         if is_due {
             self.deferred.push(conn.token());
@@ -193,7 +200,8 @@ impl Outbox {
         if guard.batch.settings.appendfsync == AppendFsync::Always
             && !guard.batch.is(ServerConditions::DISK_FAILED)
         {
-            // Replies can reveal any client's writes, and clients must not see data that a power failure could undo.
+            // A reply containing key data can reveal any client's writes, so hold it until the whole log is synced.
+            // Clients must not see data that a power failure could undo.
             if shows_keys {
                 shown_offset = guard.server.data.log().end();
             }
@@ -271,7 +279,7 @@ impl Outbox {
         }
         let new_bytes = self.replies.bytes.len();
         let is_closing = conn.session().is(SessionFlags::CLOSE_AFTER_REPLY);
-        // The replicas get a write before its client gets the reply.
+        // Send a write to the replicas before replying to the client that made it.
         if guard.server.replication.holds_replies(conn.session().last_write_offset()) {
             match self.phase {
                 Phase::Serving | Phase::Collecting if !is_closing && new_bytes <= SMALL_REPLIES_BYTES => {
@@ -280,7 +288,8 @@ impl Outbox {
                 Phase::BesideScript if new_bytes == 0 => {
                     return SendAllowance::Nothing(HoldUntil::EndOfBatch);
                 }
-                // The reply to SCRIPT KILL, or the error BUSY, cannot wait for the end of the script.
+                // Reply without feeding the replicas first: SCRIPT KILL replies and BUSY errors cannot wait for the
+                // script to end.
                 Phase::BesideScript => {}
                 _ => guard.feed_replicas(&self.stats),
             }
@@ -297,7 +306,8 @@ impl Outbox {
             _ if !self.unwritten.is_empty() && self.unwritten.contains(&conn.token()) => {
                 SendAllowance::Nothing(HoldUntil::NextBatch)
             }
-            // A client with a memory limit gets all that its socket accepts, because delayed output could exceed its limit.
+            // If the client has a memory limit, send as much as its socket accepts: holding output back could push it
+            // over the limit.
             _ if has_memory_limit(conn.session(), &guard.batch.settings) => SendAllowance::UpTo(usize::MAX),
             _ => SendAllowance::UpTo(WRITE_BYTES),
         }
@@ -357,8 +367,8 @@ impl Outbox {
         }
     }
 
-    /// Closes the connection, unless it is in the middle of a pipeline. Then the replies are discarded, and the commands
-    /// that were read still run, as in Redis.
+    /// Handles a failed write, normally by closing the connection. If the client is in the middle of a pipeline,
+    /// discards its replies instead, so that the commands already received still run, as in Redis.
     #[cold]
     fn handle_write_error(&mut self, conn: &mut Conn) -> Result<(), Closed> {
         let wait = conn.wait();
@@ -382,8 +392,8 @@ impl Outbox {
         self.string_bytes = 0;
     }
 
-    /// Forgets a connection that is being closed. Sends the output that has not been offered to its socket yet: a peer
-    /// that has closed only its sending half, like `printf … | nc`, still reads.
+    /// Stops tracking a connection that is being closed, and makes a last attempt to send any output that was held
+    /// back. A peer that has closed only its sending half, like `printf … | nc`, can still read it.
     pub(super) fn close(&mut self, guard: &BatchGuard<'_>, meter: &mut UsageMeter, conn: &mut Conn) {
         self.hold_uncommitted(conn);
         self.discard_replies();
@@ -419,7 +429,7 @@ impl Outbox {
         }
     }
 
-    /// Returns the connections that wait for the end of the batch. The caller must flush them.
+    /// Takes the tokens of the connections waiting for the end of the batch. The caller must flush those connections.
     pub(super) fn take_deferred(&mut self) -> Vec<usize> {
         mem::take(&mut self.deferred)
     }
@@ -430,7 +440,8 @@ impl Outbox {
         mem::take(&mut self.awaits_mail)
     }
 
-    /// Returns the connections that wait for the AOF. The caller must flush them, and then call [`Outbox::await_disk`].
+    /// Takes the tokens of the connections waiting for the AOF. The caller must flush those connections, and then call
+    /// [`Outbox::await_disk`].
     pub(super) fn take_held(&mut self) -> Vec<usize> {
         (self.held_from, self.held_until) = (u64::MAX, 0);
         mem::take(&mut self.held)
@@ -441,7 +452,7 @@ impl Outbox {
         !self.held.is_empty()
     }
 
-    /// If several connections wait for the AOF, returns the offset that releases the first one.
+    /// If several connections are waiting for the AOF, returns the lowest log offset that any of them needs.
     #[inline]
     pub(super) fn first_of_several_held(&self) -> Option<u64> {
         (self.held.len() > 1).then_some(self.held_from)
@@ -463,7 +474,7 @@ impl Outbox {
         self.unwritten.remove(&token);
     }
 
-    /// Forgets all connections that wait, because another outbox is responsible for them.
+    /// Stops tracking all waiting connections. Used when another outbox has become responsible for them.
     pub(super) fn forget_all(&mut self, commits: &Commits) {
         self.commits.forget_all(commits);
         self.deferred.clear();
@@ -484,8 +495,8 @@ fn awaits_disk(guard: &BatchGuard<'_>, conn: &mut Conn) -> bool {
     conn.held_until() > 0
 }
 
-/// Returns the allowance of a rate-limited client. New replies are written immediately. Push messages, and output that
-/// the socket did not accept, are sent at the user's rate.
+/// Decides how much output a rate-limited client may be sent now. New replies are written immediately. Push messages,
+/// and output that the socket did not accept earlier, are throttled to the user's rate limit.
 #[cold]
 fn limited_allowance(meter: &mut UsageMeter, conn: &mut Conn, new_bytes: usize) -> SendAllowance {
     const GETS_MESSAGES: SessionFlags =

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 const MAX_REPLY_BYTES: usize = 1 << 20;
 /// A pipeline is interrupted after this time.
 const MAX_TIME: Duration = Duration::from_micros(500);
-/// Number of input bytes between deadline checks. Redis reads and runs the same amount in one pass.
+/// The number of input bytes between deadline checks. This matches the amount that Redis reads and executes at a time.
 const CHECK_BYTES: usize = 16 * 1024;
 
-/// How much of a pipeline runs in one batch.
+/// Limits how much of a pipeline runs in one batch.
 pub(super) struct PipelineLimit {
     reply_bytes: usize,
     deadline: Option<Instant>,

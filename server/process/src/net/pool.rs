@@ -14,26 +14,28 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The delay after a thread could not be started, for example because of a limit of processes or open files.
+/// How long to wait before retrying after a thread fails to start, for example because of the process or open file
+/// limit.
 const RETRY: Duration = Duration::from_secs(60);
-/// A long batch makes its thread look busy for at most this time after its end.
+/// The maximum busy time that a long batch carries over into later measurement windows.
 const MAX_CARRIED_SECONDS: f64 = 1.0;
 
 pub struct IoPool {
     server: Arc<Server>,
-    /// The threads that were started.
+    /// All started threads, both active and parked.
     threads: Vec<IoThreadHandle>,
     window_began: Instant,
     balancer: Balancer,
-    /// No thread is started before this time, because an attempt has failed.
+    /// After a thread has failed to start, the earliest time to try again.
     retry_at: Option<Instant>,
 }
 
 struct IoThreadHandle {
     stats: Arc<ThreadStats>,
-    /// The thread's counters at the start of the window.
+    /// The thread's counters at the start of the current measurement window.
     before: Counters,
-    /// Busy time carried over to later windows. A batch is counted when it ends, so it can exceed one window.
+    /// Busy time carried over to later windows. A batch's whole duration is recorded when the batch ends, and may not
+    /// fit in one window.
     carried_seconds: f64,
 }
 
@@ -107,7 +109,7 @@ impl IoPool {
         let threads = self.try_to_start(wanted);
         let senders = match threads.cmp(&in_use) {
             std::cmp::Ordering::Greater => 0..in_use,
-            // Each thread forwards the reassignment to the previous one when it parks.
+            // Notify only the last thread. As each thread parks, it forwards the reassignment to the thread before it.
             std::cmp::Ordering::Less => in_use - 1..in_use,
             std::cmp::Ordering::Equal => 0..0,
         };

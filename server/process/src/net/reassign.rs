@@ -6,8 +6,8 @@
 //!                                                                      ╰─▶ Mail::Arrived ─▶ the new thread watches the socket
 //! ```
 //!
-//! A connection moves in any state: in a transaction, blocked, subscribed, or with half a command read. It is in the
-//! [`IoState`] of one thread at all times, so commands such as CLIENT KILL never miss it.
+//! A connection can move in any state: in a transaction, blocked, subscribed, or with a partially read command. It
+//! always belongs to exactly one thread's [`IoState`], so commands such as CLIENT KILL never miss it.
 
 use super::IoThread;
 use super::guard::BatchGuard;
@@ -20,7 +20,7 @@ use std::cmp::Reverse;
 const MIN_SHARE_PERCENT: u64 = 5;
 /// The amount of work, measured in simple commands, that is always worth moving.
 const ENOUGH_WORK: u64 = 1000;
-/// The maximum number of connections that move after one batch. No command runs meanwhile.
+/// The maximum number of connections to move after each batch, because no commands can run during a move.
 const MAX_MOVES: usize = 256;
 
 /// A reassignment in progress.
@@ -31,7 +31,7 @@ pub(super) struct ReassignmentPlan {
 }
 
 impl ReassignmentPlan {
-    /// Returns `None` if the thread has nothing to share.
+    /// Chooses the connections to move for `order`. Returns `None` if a `Share` order finds nothing worth moving.
     pub(super) fn new(guard: &mut BatchGuard<'_>, order: Reassignment) -> Option<ReassignmentPlan> {
         let index = guard.index;
         let moves = match order {
@@ -44,7 +44,7 @@ impl ReassignmentPlan {
         Some(ReassignmentPlan { order, moves })
     }
 
-    /// Returns the number of threads that must be in use.
+    /// Returns the number of active threads that the plan requires.
     fn threads(&self) -> usize {
         match self.order {
             Reassignment::Share { to, .. } => to + 1,
@@ -84,7 +84,8 @@ impl IoThread {
         }
     }
 
-    /// Moves the clients whose next command must run on the first thread. Those that cannot leave now try the command again.
+    /// Moves clients to IO thread 0 if their next command must run there. A client that cannot be moved yet retries the
+    /// command.
     ///
     /// Requires: the batch has ended.
     #[cold]
@@ -98,7 +99,7 @@ impl IoThread {
             .extend(moves.iter().filter_map(|&(client, _)| guard.state().token_of(client)));
     }
 
-    /// Moves each of these clients to its new thread, if it can leave now.
+    /// Performs the moves, given as `(client ID, destination thread)` pairs. Skips clients that cannot be moved now.
     fn move_connections(&mut self, server: &Server, exclusive: &mut Exclusive<'_>, moves: &[(u64, usize)]) {
         let from = self.index;
         let mut mail = server.mailboxes.begin_moves(exclusive.proof(), from);
@@ -141,14 +142,14 @@ impl IoThread {
             server.mailboxes.post(index - 1, Mail::Reassign(Reassignment::Distribute { threads }));
         }
         self.worker.meter.report_usage();
-        // Entries of closed connections in these lists would keep the thread awake.
+        // Clear the pending work lists: stale entries for closed connections would keep the thread awake.
         self.worker.input.unread.clear();
         self.worker.outbox.forget_all(server.data.commits());
         self.waits = WaitingClients::default();
         self.worker.shrink(false);
     }
 
-    /// Handles the mail of a parked thread. Senders may not have known that it is parked.
+    /// Handles mail that reaches a parked thread, which happens if the sender did not know that the thread had parked.
     #[cold]
     pub(super) fn read_mail_while_parked(&mut self, guard: &BatchGuard<'_>, mail: &mut Vec<Mail>) {
         self.mailbox.take(mail);
@@ -176,15 +177,15 @@ fn distribute(state: &IoState, index: usize, threads: usize) -> Vec<(u64, usize)
     with_thread.filter(|&(_, to)| to != index).collect()
 }
 
-/// Returns clients that have recently caused about `percent` of a thread's work.
+/// Selects clients that together account for about `percent` percent of the thread's recent work.
 fn share(state: &IoState, percent: u64) -> Vec<u64> {
     let total = state.iter().map(|conn| conn.recent_work()).sum();
     let movable = state.iter().filter(|conn| conn.is_movable());
     choose(movable.map(|conn| (conn.session().id(), conn.recent_work())).collect(), total, percent)
 }
 
-/// Chooses clients whose combined work is at most `percent` of `total`. Returns none if that is too little to be worth
-/// moving.
+/// Chooses clients whose combined work is at most `percent` percent of `total`. Returns an empty list if they do too
+/// little work to be worth moving.
 fn choose(mut work_by_client: Vec<(u64, u64)>, total: u64, percent: u64) -> Vec<u64> {
     work_by_client.sort_by_key(|&(_, work)| Reverse(work));
     let wanted = total * percent / 100;

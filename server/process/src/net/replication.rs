@@ -46,13 +46,13 @@ pub(super) fn check_unwanted_reply(
     }
 }
 
-/// Handles an error of a command in the master's stream.
+/// Handles a failed command in the master's replication stream.
 fn handle_stream_error(server: &Server, conn: &mut Conn, kind: ErrorKind, reason: String) {
     if server.settings().replica_read_only {
         let is_fatal = server.settings().on_propagation_error == OnPropagationError::Panic;
         assert!(!is_fatal, "This replica panicked sending an error to its master: {reason}");
     } else if kind == ErrorKind::State {
-        // Local writes on a writable replica can cause this error, and the operator has opted into them.
+        // Ignore the error: local writes can cause it, and the operator accepted that by making the replica writable.
         return;
     }
     server.replication.stream_failed(conn, reason);

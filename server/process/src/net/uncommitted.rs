@@ -32,14 +32,15 @@ impl CommitWaits {
         (self.needs_acks, self.is_in_use) = (true, true);
     }
 
-    /// Holds the new replies to a client, of which `moved_bytes` are in its output already.
+    /// Holds a client's new replies until its ticket is committed. The first `moved_bytes` of those replies are already
+    /// in the connection's output buffer.
     #[inline(never)]
     pub(super) fn hold_replies(&mut self, conn: &mut Conn, moved_bytes: usize) {
         let ticket = conn.take_ticket();
         self.hold(conn, conn.output().len().saturating_sub(moved_bytes), ticket);
     }
 
-    /// Keeps a message's receipts until `ticket` is resolved.
+    /// Keeps a message's receipts until `ticket` is no longer pending.
     pub(super) fn keep_receipts(&mut self, ticket: Ticket, receipts: Receipts) {
         self.receipts.push_back((ticket, receipts));
         (self.needs_acks, self.is_in_use) = (true, true);
@@ -89,7 +90,7 @@ impl CommitWaits {
         (mem::take(&mut self.tokens), self.receipts.drain(..due).map(|(_, receipts)| receipts).collect())
     }
 
-    /// Updates the number of waiting clients.
+    /// Updates this thread's contribution to the server-wide count of clients waiting for a commit.
     pub(super) fn count(&mut self, commits: &Commits) {
         self.is_in_use = !self.tokens.is_empty() || !self.receipts.is_empty();
         let before = mem::replace(&mut self.counted, self.tokens.len());
@@ -98,7 +99,7 @@ impl CommitWaits {
         }
     }
 
-    /// Forgets all connections, because another thread or worker is responsible for them.
+    /// Stops tracking all connections. Used when another thread or worker has become responsible for them.
     pub(super) fn forget_all(&mut self, commits: &Commits) {
         self.tokens.clear();
         self.receipts.clear();

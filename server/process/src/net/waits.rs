@@ -1,4 +1,4 @@
-//! The clients that wait for something other than their sockets.
+//! Tracks clients that are waiting for something other than socket IO, such as a key, replicas or the end of a pause.
 //!
 //! ```text
 //!  Conn::waiting is set ────────▶ watch ─┬─ polled after each batch ─┬─▶ IoThread::resume: end the wait, the reply,
@@ -22,14 +22,14 @@ use store::{Dataset, timeout_reply};
 /// The interval at which polled clients are checked, in milliseconds.
 const TICK_MS: u64 = 100;
 
-/// The waiting clients of one thread, by the event that ends their wait.
+/// An IO thread's waiting clients, grouped by the event that ends their wait.
 #[derive(Default)]
 pub(super) struct WaitingClients {
-    /// Tokens of connections that wait for the end of a pause, in the order of arrival. They are not checked until then.
+    /// Tokens of paused connections, in arrival order. They are not checked individually until the pause ends.
     paused: VecDeque<usize>,
     /// Tokens of the other connections whose wait is [polled](Wait::is_polled), in the order of arrival.
     polled: VecDeque<usize>,
-    /// Timeouts, with the IDs of their clients.
+    /// Pending timeouts, as `(deadline in steady clock milliseconds, client ID)` pairs.
     deadlines: BTreeSet<(i64, u64)>,
     pub delayed: DelayedClients,
 }
@@ -43,7 +43,7 @@ impl WaitingClients {
             && self.delayed.is_empty()
     }
 
-    /// Adds a client that has begun to wait. Does nothing for other clients.
+    /// Starts tracking a waiting client. Does nothing if the client is not waiting or is already tracked.
     #[inline]
     pub(super) fn watch(&mut self, stats: &Stats, conn: &mut Conn) {
         if conn.note_watched(true)
@@ -58,7 +58,8 @@ impl WaitingClients {
         if let (Wait::Delayed, Some(membership)) = (wait, conn.session().membership()) {
             self.delayed.add(&membership.usage, conn.session().id());
         }
-        // Clients that wait for keys are counted by the thread that serves them.
+        // Update the statistics only for polled waits. Clients blocked on keys are counted by the thread that serves
+        // them.
         if wait.is_polled() {
             debug_assert!(!self.tokens_for(wait).contains(&conn.token()), "a client waits twice");
             self.tokens_for(wait).push_back(conn.token());
@@ -71,7 +72,7 @@ impl WaitingClients {
         if matches!(wait, Wait::Unpaused) { &mut self.paused } else { &mut self.polled }
     }
 
-    /// Ends the wait of a client, if it waits.
+    /// Ends a client's wait and returns its wait state, or `None` if the client was not waiting.
     pub(super) fn end(&mut self, stats: &Stats, conn: &mut Conn) -> Option<WaitState> {
         self.unwatch(stats, conn);
         conn.end_wait()
@@ -113,7 +114,7 @@ impl WaitingClients {
         tokens
     }
 
-    /// Removes the first timeout if it has been reached, and returns the ID of its client.
+    /// If the earliest timeout has expired, removes it and returns its client's ID.
     pub(super) fn pop_timeout(&mut self, now_ms: i64) -> Option<u64> {
         self.deadlines.first().filter(|(deadline_ms, _)| *deadline_ms <= now_ms)?;
         self.deadlines.pop_first().map(|(_, client)| client)
@@ -214,7 +215,7 @@ impl<'s> WaitCheck<'s> {
                 enough || deadline_ms.is_some_and(|deadline_ms| self.now_ms >= deadline_ms)
             }
             Wait::Snapshot { taken } => {
-                // A save can fail before its snapshot begins.
+                // Also stop waiting if no save is running: a save can fail before its snapshot begins.
                 server.disk.snapshots().taken() > *taken || !server.disk.saves().is_saving()
             }
             Wait::Unpaused => is_pause_over(&server.data),

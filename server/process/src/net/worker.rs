@@ -21,7 +21,7 @@ use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The maximum length of an argument in the master's stream.
+/// The maximum length, in bytes, of an argument in the replication stream from the master.
 const MASTER_BULK_MAX: i64 = u32::MAX as i64;
 
 /// The per-thread state for reading, executing and answering requests.
@@ -31,14 +31,14 @@ pub(super) struct Worker {
     pub outbox: Outbox,
     pub meter: UsageMeter,
     pub memory: ClientEviction,
-    /// The clients whose next command must run on the first thread.
+    /// The IDs of the clients that must move to the first I/O thread, because their next command can only run there.
     pub leaving: Vec<u64>,
 }
 
 /// A command in a connection's input.
 struct IncomingCommand<'a> {
     invocation: Invocation<'a>,
-    /// The raw request, excluding large arguments.
+    /// The raw request, excluding large arguments, which are read into separate buffers.
     raw: &'a [u8],
     /// The request's total length, including large arguments.
     len: usize,
@@ -80,7 +80,7 @@ impl Worker {
         self.outbox.flush(guard, &mut self.meter, conn)
     }
 
-    /// Sends the new replies, or holds them if they must wait.
+    /// Sends the new replies, or queues them on the connection if they cannot be sent yet.
     #[inline]
     pub(super) fn send_replies(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
         self.outbox.send_replies(guard, &mut self.meter, conn)
@@ -92,8 +92,8 @@ impl Worker {
             return if is_abandoned(conn, guard.batch.real_ms) { Err(Closed) } else { Ok(()) };
         }
         if guard.holds_for_receipt(conn) {
-            // Run no more commands while earlier replies wait for their invalidation messages. Further writes would
-            // cause further invalidations, and could delay those replies indefinitely.
+            // Run no more commands while earlier replies are held until tracking clients receive their invalidation
+            // messages. Further writes would cause further invalidations, and could delay those replies indefinitely.
             conn.interrupt();
             return Ok(());
         }
@@ -110,7 +110,8 @@ impl Worker {
         if len == 0 {
             return if conn.input().is_empty() { Ok(()) } else { self.run_kept_input(guard, conn) };
         }
-        // Nothing is left from the last read, so the data is parsed without a copy.
+        // No input is left over from the previous read, so parse directly from the thread's read buffer, without
+        // copying.
         let buffer = mem::take(&mut self.input.buffer);
         let used = self.run_input(guard, conn, &buffer[..len]);
         if let Ok(used) = used
@@ -183,7 +184,7 @@ impl Worker {
     ) -> Result<usize, Closed> {
         let mut at = 0;
         let mut limit = PipelineLimit::new(conn, data.len());
-        // The master has already accepted its commands, so this node's limit does not apply.
+        // Do not apply this node's `proto-max-bulk-len` to replicated commands: the master has already accepted them.
         let bulk_max =
             if conn.is_master() { MASTER_BULK_MAX } else { guard.batch.settings.proto_max_bulk_len };
         while self.may_run(guard, conn, &data[at..]) {
@@ -260,8 +261,8 @@ impl Worker {
         self.input.unread.insert(conn.token());
     }
 
-    /// Parses and runs the first request in `buf`, which was not parsed ahead. Returns the number of bytes consumed, or
-    /// `None` if the request must stay in the input.
+    /// Parses and runs the first request in `buf`. This is the slow path, for requests that the look-ahead parser has
+    /// not handled. Returns the number of bytes consumed, or `None` if the request must stay in the input.
     #[inline(never)]
     fn parse_and_run(
         &mut self,
@@ -323,7 +324,8 @@ impl Worker {
         })
     }
 
-    /// Runs one command. Returns false if it must run again later, so its bytes must stay in the input.
+    /// Runs one command. Returns false if the command must be retried later, in which case its bytes must stay in the
+    /// input.
     #[inline(always)]
     fn run_command(
         &mut self,
@@ -335,7 +337,7 @@ impl Worker {
             true => Outcome::NeedsBusyServer,
             false => self.execute(&mut guard.batch, conn, command, SpecialAccess::default()),
         };
-        // Most commands end here.
+        // Fast path: most commands complete on the first attempt.
         matches!(outcome, Outcome::Done) || self.continue_command(guard, conn, command, outcome)
     }
 
@@ -386,8 +388,8 @@ impl Worker {
         )
     }
 
-    /// Runs a command that needs exclusive access. Also finishes it with exclusive access: the log of a
-    /// replica must contain all applied commands before the master can change.
+    /// Runs a command that needs exclusive access. `finish` also runs before that access is released, because a replica
+    /// must append every applied command to its replication log before it can switch masters.
     #[inline(never)]
     fn execute_exclusively(
         &mut self,
@@ -398,7 +400,8 @@ impl Worker {
         let (server, index) = (guard.server, guard.index);
         let began = clock::monotonic();
         let outcome = guard.with_exclusive_for_client(|exclusive, batch| {
-            // Another thread may have changed the master before this one got exclusive access.
+            // Check the link again: another thread may have switched masters while this thread waited for exclusive
+            // access.
             server.replication.check_link(conn);
             if conn.is_closing() {
                 return Outcome::Done;
@@ -413,15 +416,16 @@ impl Worker {
         self.executor.stats.exclusive_needs.add(1);
         self.executor.stats.exclusive_nanos.add(began.elapsed().as_nanos() as u64);
         server.replication.check_link(conn);
-        // A slow script prevents exclusive access. The master's commands wait for its end. Others run as
-        // during a slow script, so most of them fail with BUSY.
+        // `outcome` is `None` if a slow script prevented exclusive access. Postpone the master's commands until the
+        // script ends. Run other clients' commands in busy mode, where most fail with BUSY.
         outcome.unwrap_or_else(|| match conn.session().is(SessionFlags::MASTER) {
             true => Outcome::Postponed,
             false => self.execute(&mut Batch::begin_busy(server), conn, command, SpecialAccess::default()),
         })
     }
 
-    /// Executes a command, and finishes it unless it must be called again.
+    /// Executes a command. Unless the command must be retried, also calls `finish` if there is connection-level work to
+    /// do.
     #[inline(always)]
     fn execute(
         &mut self,
@@ -449,7 +453,8 @@ impl Worker {
         outcome
     }
 
-    /// Does the part of a command that needs the connection. Its reply begins at `start`.
+    /// Performs the part of a command that needs the connection. `start` is the offset of the command's reply in the
+    /// reply buffer.
     #[cold]
     fn finish(&mut self, batch: &Batch, conn: &mut Conn, command: &IncomingCommand<'_>, start: usize) {
         let server = &self.executor.server;
@@ -472,7 +477,7 @@ impl Worker {
                 conn.delay_reply(out.split_off(start), clock::steady_ms() + delay_ms as i64)
             }
             Some(ConnRequest::AwaitIndexes(resume)) => {
-                // Do not delay the reply to a client that receives push messages, because they could overtake it.
+                // Do not delay the reply if the client receives push messages, which could overtake it.
                 let is_held = !conn.session().is_any(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED);
                 resume(out.split_off(if is_held { start } else { out.len() }));
                 conn.start_waiting(Wait::Indexing);
@@ -494,7 +499,8 @@ impl Worker {
                         || !conn.uncommitted().is_empty()
                         || conn.is_master()
                     {
-                        // The replication stream would overtake uncommitted replies, or loop back to the master.
+                        // Refuse the sync: the replication stream would overtake replies to uncommitted writes, or loop
+                        // back to this node's master.
                         conn.close_asap();
                         return;
                     }

@@ -4,7 +4,7 @@ use config::{LogFormat, Settings};
 use os::log;
 use std::io::IsTerminal;
 
-/// Shows the mode and the port: with a picture on a terminal, on one line in a log file.
+/// Logs the mode and port, with an ASCII logo on a terminal, or as a single line in a log file.
 pub(super) fn show(settings: &Settings, mode: &str) {
     let port = settings.port;
     let is_terminal = settings.logfile.is_empty() && std::io::stdout().is_terminal();

@@ -60,7 +60,7 @@ impl From<LoadError> for CheckFailure {
 }
 
 impl CheckFailure {
-    /// Returns the error, and the advice for it on a second line.
+    /// Returns the error message, followed by any advice on a second line.
     fn text(&self) -> String {
         match self {
             CheckFailure::Start(text) => text.clone(),
@@ -157,7 +157,8 @@ fn dry_run(start: Start, loads: bool) -> Result<(), CheckFailure> {
     Ok(())
 }
 
-/// Opens the manifest and all its files. Retries if the running server's AOF rewrite removes a file in the meantime.
+/// Returns a read-only view with the AOF manifest and all its files open. Retries if the running server's AOF rewrite
+/// removes a file in the meantime.
 fn view_of_aof(settings: &Settings) -> Result<OverlayStorage, LoadError> {
     const ATTEMPTS: usize = 10;
     let mut left = ATTEMPTS;

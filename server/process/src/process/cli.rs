@@ -27,7 +27,7 @@ pub struct Start {
     /// The `sentinel` lines. `None` unless the process runs as a Sentinel.
     pub sentinel: Option<sentinel::Conf>,
     pub file: Option<PathBuf>,
-    /// There were arguments on the command line.
+    /// Whether any command-line arguments were passed.
     pub configured: bool,
     /// The arguments that contain passwords.
     pub secret_args: Vec<String>,
@@ -64,7 +64,7 @@ pub(super) fn parse_for(
     start.loaded.values.start_as(identity::own());
     let mut rest = args;
     if let Some(first) = args.first().filter(|arg| !arg.starts_with('-')) {
-        // CONFIG REWRITE must write the same file after a change of the working directory.
+        // Store an absolute path, so that CONFIG REWRITE still finds the file after the working directory changes.
         start.file = Some(std::path::absolute(first).unwrap_or_else(|_| PathBuf::from(first)));
         rest = &args[1..];
     }
@@ -92,7 +92,7 @@ pub(super) fn parse_for(
 
 fn standard_input() -> String {
     let mut bytes = Vec::new();
-    // A read error truncates the configuration. The parser rejects an incomplete directive.
+    // Treat a read error as the end of the input. The parser rejects an incomplete directive.
     let _ = std::io::stdin().read_to_end(&mut bytes);
     text_of(&bytes)
 }

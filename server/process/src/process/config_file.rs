@@ -1,4 +1,4 @@
-//! Reads redis.conf, and the command line, which has the same directives.
+//! Reads configuration directives from redis.conf and from the command line.
 
 use super::redact;
 use command_table::Mode;
@@ -16,12 +16,12 @@ use std::path::Path;
 const BAD: &str = "Bad directive or wrong number of arguments";
 const COMMAND_LINE: &str = "(command line)";
 
-/// What a configuration is read for.
+/// Why the configuration is being read.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum ConfigPurpose {
     #[default]
     Start,
-    /// No file may be created.
+    /// A dry run, which must not create any files.
     Check,
 }
 
@@ -36,7 +36,7 @@ pub struct ParsedConfig {
     pub users: Vec<Vec<String>>,
     /// The source location of each entry in `users`.
     user_places: Vec<(Location, Origin)>,
-    /// Lines for the log, which is not open while the configuration is read.
+    /// Warnings to log later, because the log is not open yet while the configuration is being read.
     pub warnings: Vec<String>,
     /// The directives that have no effect, whatever their value.
     ignored: BTreeSet<String>,
@@ -64,7 +64,8 @@ impl ConfigError {
         (self.reason == BAD && row_of(&word).is_none()).then(|| (word, source == COMMAND_LINE))
     }
 
-    /// Returns the name of an option that is the last argument, or is directly followed by another option.
+    /// If the error is about a command-line option that has no value, returns the option's name. Such an option is
+    /// either the last argument or directly followed by another option.
     fn option_without_value(&self) -> Option<String> {
         let Location::Line { source, line, .. } = &self.place else { return None };
         let line = text_of(line);
@@ -117,7 +118,7 @@ impl fmt::Debug for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// The port of a Sentinel if its configuration has none.
+/// The default port in Sentinel mode.
 const SENTINEL_PORT: &str = "26379";
 
 /// Setting this environment variable to `no` disables protected mode by default. The container image does so to match
@@ -157,7 +158,7 @@ impl ParsedConfig {
         })
     }
 
-    /// Reads a file, and its included files at the position of their `include`.
+    /// Reads a configuration file, expanding each `include` directive in place.
     pub fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
         Ok(self.read_path(path, Origin::File)?)
     }
@@ -245,10 +246,10 @@ impl ParsedConfig {
                     command_table::check_renames(&self.renamed)?;
                 }
             }
-            // Directives of older versions that have no effect any more.
+            // Accept and ignore these obsolete directives.
             "list-max-ziplist-entries" | "list-max-ziplist-value" | "lua-replicate-commands"
                 if args.len() == 1 => {}
-            // A trailing comment would otherwise be taken for a host name.
+            // Reject a trailing comment, which would be mistaken for a host name.
             "bind" if args.iter().any(|word| begins_comment(word)) => {
                 return Err("Invalid bind address".into());
             }
@@ -295,7 +296,7 @@ impl ParsedConfig {
                 }
             } else {
                 ignored.push(word);
-                // The value of an option such as OSS_GLOBAL_PASSWORD must not reach the log.
+                // Skip the value of an option such as OSS_GLOBAL_PASSWORD, so that it is not logged.
                 if word.to_ascii_uppercase().ends_with("PASSWORD") {
                     words.next();
                 }
@@ -310,7 +311,7 @@ impl ParsedConfig {
         Ok(())
     }
 
-    /// Adds a warning that names the directives without effect. Requires: all sources have been read.
+    /// Adds a warning that lists the directives that have no effect. Requires: all sources have been read.
     pub(super) fn warn_of_ignored(&mut self) {
         let mut names = self.values.ignored(&Values::default());
         names.retain(|name| !self.ignored.contains(*name));
@@ -342,12 +343,13 @@ impl ParsedConfig {
         if let Err(reason) = command_table::prepare(self.mode, &self.renamed) {
             return fault(reason);
         }
-        // Commands must be renamed first: ACL rules name commands, and finding one creates the command table.
+        // Validate ACL rules only after the renames are applied, because looking up a command named in a rule builds
+        // the command table.
         for (line, (place, _)) in self.users.iter().zip(&self.user_places) {
             acl::check_declaration(line).map_err(|reason| ConfigError { place: place.clone(), reason })?;
         }
         let settings = Settings::from_values(&self.values);
-        // Check now, because errors are no longer visible after daemonizing.
+        // Check the log files now, because errors cannot reach the terminal after daemonizing.
         if let Err(error) = open_log(&settings, purpose) {
             return fault(format!("Can't open the log file: {}", config::strerror(&error)));
         }
@@ -373,7 +375,7 @@ impl Reader for ParsedConfig {
     }
 }
 
-/// Returns the directive that an argument of `loadmodule` sets.
+/// Returns the directive that corresponds to a module option on a `loadmodule` line.
 fn directive_of_module_option(module: Module, option: &str) -> Option<&'static str> {
     match (module, option.to_ascii_uppercase().as_str()) {
         (Module::Bloom, "ERROR_RATE") => Some("bf-error-rate"),
@@ -388,7 +390,7 @@ pub(super) fn is_of_module(name: &str) -> bool {
     name.contains('.') || ["search-", "ts-", "bf-", "cf-"].iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// Opens the log file as the server will, without changing it.
+/// Checks that the log file can be opened for writing, without changing its contents.
 fn open_log(settings: &Settings, purpose: ConfigPurpose) -> std::io::Result<()> {
     let name = &settings.logfile;
     if name.is_empty() {
@@ -410,7 +412,7 @@ fn open_audit_log(settings: &Settings, purpose: ConfigPurpose) -> std::io::Resul
     }
 }
 
-/// A directive on the command line, and the arguments that contain it.
+/// A directive on the command line, and the range of arguments that it spans.
 struct Directive {
     words: Vec<String>,
     args: Range<usize>,
@@ -424,7 +426,7 @@ pub fn secret_args(args: &[String]) -> Vec<String> {
     let mut secrets = Vec::new();
     for Directive { words, args: own } in directives(args) {
         if redact::is_secret(&words[0]) || words[0].eq_ignore_ascii_case("user") {
-            // The name is shown, unless it is in the same argument as the password.
+            // The directive's name is not secret, unless it is in the same argument as the password.
             let first = &args[own.start];
             let has_name_only = first.strip_prefix("--") == Some(&*words[0]) && !first.contains('=');
             secrets.extend_from_slice(&args[own.start + usize::from(has_name_only)..own.end]);
@@ -433,8 +435,8 @@ pub fn secret_args(args: &[String]) -> Vec<String> {
     secrets
 }
 
-/// Splits the command line into directives. An argument that starts with `--` begins one. It can contain the
-/// whole directive, as in `"--port 6380"`.
+/// Splits the command line into directives. An argument that starts with `--` begins a new directive, and may also
+/// include its values, as in `"--port 6380"`.
 fn directives(args: &[String]) -> Vec<Directive> {
     let mut out: Vec<Directive> = Vec::new();
     for (i, arg) in args.iter().enumerate() {
@@ -442,8 +444,8 @@ fn directives(args: &[String]) -> Vec<Directive> {
             Some(words) if arg.starts_with("--") => words.as_argv().iter().map(text_of).collect(),
             _ => vec![arg.clone()],
         };
-        // A directive always has a value, so the argument after a single name is a value, even if it starts
-        // with `--`.
+        // Every directive except `sentinel` needs a value, so treat the argument after a bare name as its value, even
+        // if it starts with `--`.
         let expects_value =
             out.last().is_some_and(|Directive { words, .. }| words.len() == 1 && words[0] != "sentinel");
         if arg.starts_with("--") && arg.len() > 2 && !expects_value {

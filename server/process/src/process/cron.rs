@@ -88,8 +88,8 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         if !server.data.is_replica() && server.data.own_expiries().count() > 0 {
             server.data.own_expiries().forget();
         }
-        // Send this thread's log entries, such as deletions of expired keys, to the replicas, and disconnect any that
-        // lag too far.
+        // Send this thread's replication log entries, such as deletions of expired keys, to the replicas. This also
+        // disconnects replicas that lag too far behind.
         server.replication.feed(server.data.log(), &settings, now_ms, &stats);
         let took = began.elapsed();
         stats.cron_nanos.add(took.as_nanos() as u64);
@@ -99,8 +99,8 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
 
 /// Calls `catch_up` for up to `period` while it reports that expiry is behind. Returns the unused time.
 ///
-/// Writers run in parallel with expiry, so they could create expiring keys faster than a fixed share of each tick can
-/// delete them.
+/// This extra work is needed because writers run in parallel with expiry. If expiry got only a fixed share of each
+/// tick, keys could expire faster than they are deleted.
 fn catch_up_within(period: Duration, mut is_behind: bool, mut catch_up: impl FnMut() -> bool) -> Duration {
     let began = clock::monotonic();
     while is_behind && began.elapsed() < period {

@@ -7,7 +7,8 @@ use std::io;
 
 /// Forks, and returns in the child, which has a new session and no terminal. The parent exits with 0.
 ///
-/// The child keeps the process name and the parsed configuration, whose source may be a pipe or a temporary file.
+/// The child does not re-execute the program, so it keeps the process name and the parsed configuration. This matters
+/// because a configuration from a pipe or a temporary file may not be readable twice.
 ///
 /// Requires: no other thread is running.
 pub(super) fn detach() -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Transparent huge pages. As in Redis, they are not used by default unless `disable-thp` is off.
+//! Transparent huge pages. As in Redis, the process opts out of them unless `disable-thp` is set to `no`.
 //!
 //! Huge pages speed up address translation, but the first access must zero two megabytes, which can take milliseconds.
 //! They also use more memory, because the allocator has separate pages for each size class. Values of 64 MB or more
@@ -6,7 +6,8 @@
 
 use platform::kernel_file::HUGE_PAGES;
 
-/// Disables huge pages if the system gives them to all processes. Must be called before much memory is allocated.
+/// Disables huge pages for this process if the system-wide setting is `always` or cannot be read. Must be called before
+/// much memory is allocated.
 pub fn disable() {
     if HUGE_PAGES.read().is_ok_and(|setting| !setting.contains("[always]")) {
         return;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use store::StartupFiles;
 use threads::SoleAccess;
 
-/// Loads the dataset. Meanwhile, clients get the error LOADING.
+/// Loads the dataset. Meanwhile, clients receive LOADING errors.
 pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), LoadError> {
     let settings = server.settings();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
@@ -97,8 +97,9 @@ fn has_only_foreign_keys(server: &Server) -> bool {
     !server.data.keyspace().is_empty() && own_slots.all(|slot| server.data.keys_in_slot(slot) == 0)
 }
 
-/// Whether the files of the dataset are so small that clients wait until they are loaded. Redis answers LOADING only
-/// after it has read `loading-process-events-interval-bytes`.
+/// Whether the data files are small enough that clients should wait for loading to end rather than receive LOADING
+/// errors. This matches Redis, which replies with LOADING only after it has read
+/// `loading-process-events-interval-bytes`.
 pub fn is_small(settings: &Settings) -> bool {
     let aof = std::fs::read_dir(&settings.appenddirname).into_iter().flatten().flatten();
     let mut paths: Vec<PathBuf> = aof.map(|entry| entry.path()).filter(|_| settings.appendonly).collect();
@@ -112,8 +113,9 @@ pub fn is_small(settings: &Settings) -> bool {
 
 /// Makes this node a replica if it was one before its restart. It connects to its master after loading.
 ///
-/// A replica must keep expired keys, because its master may have extended their life meanwhile. It must not log their
-/// deletion either, because its offset would then be a wrong position in the master's stream.
+/// The role must be set before loading. A replica must keep expired keys, because its master may have extended their
+/// TTL in the meantime. Nor may it log their deletion, because its replication offset would then no longer match the
+/// master's stream.
 ///
 /// Requires: the cluster bus has not started. A master that was replaced while it was down must load its files as a
 /// master and be demoted afterward. Otherwise, the loaded data would not be recognized as an earlier copy of the new
@@ -126,8 +128,8 @@ pub fn take_role(server: &Server, settings: &Settings) {
     } else if let Some((host, port)) = &settings.replicaof {
         server.replication.follow(&mut exclusive, Master::at(host, *port), false);
     }
-    // A replica's replication offset is unknown until it is found in the data files. If it is not, the replica needs a
-    // full sync.
+    // Mark a replica's replication offset as unknown until it is read from the data files. If they contain no offset,
+    // the replica needs a full sync.
     server.data.history().set_unknown(server.replication.is_replica());
 }
 

@@ -18,11 +18,12 @@ use threads::Loading;
 
 /// How long defragmentation waits before retrying a slot that another thread has locked.
 const BLOCKED_DELAY: Duration = Duration::from_micros(500);
-/// The interval between cgroup readings while there is a limit and keys are being written. Otherwise,
+/// The interval between cgroup readings while a memory limit exists and keys are being written. At all other times,
 /// `IDLE_READING_INTERVAL` applies.
 const BUSY_READING_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_READING_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between measurements of a snapshot's large values, as a multiple of the last measurement's duration.
+/// The interval between measurements of the large values that a running snapshot retains, as a multiple of the last
+/// measurement's duration.
 const MEASURING_REST_FACTOR: u32 = 10;
 
 /// Runs until the process ends.
@@ -36,7 +37,7 @@ pub(super) fn run(server: &Arc<Server>) {
         let settings = server.settings();
         if !compresses && server.data.keyspace().compression().is_on() {
             let server = server.clone();
-            // On failure, the next iteration retries.
+            // If the thread cannot be spawned, the next iteration retries.
             compresses = super::spawn("compression", move || server.data.run_compression()).is_ok();
         }
         if clock::monotonic() >= check_at || monitor.pass == PassState::Complete {
@@ -67,7 +68,7 @@ struct MemoryMonitor<'a> {
     limits_read_at: Option<Instant>,
     /// The effective container limit that the settings currently reflect.
     limit_bytes: Option<u64>,
-    /// When the large values of the snapshot may be measured again.
+    /// The earliest time for the next measurement of the large values that a running snapshot retains.
     measure_at: Instant,
     /// The number of changes to the dataset at the last check.
     changes: u64,
@@ -93,7 +94,7 @@ impl MemoryMonitor<'_> {
         }
     }
 
-    /// Asks the policy, and acts on its decision. Returns the time until the next check.
+    /// Samples memory usage and applies the policy's decision. Returns the time until the next check.
     fn check(&mut self, policy: &mut Policy, settings: &Settings) -> Duration {
         let (changes, is_loading) =
             (self.server.data.changes(), self.server.data.loading().get() != Loading::No);
@@ -173,7 +174,7 @@ impl MemoryMonitor<'_> {
             lazyfree::purge(&server.mailboxes);
         }
         if self.pass == PassState::None && plan.pass.is_some() {
-            // The number of IO threads may have changed.
+            // Recreate the throttle for each defragmentation pass, because the number of I/O threads may have changed.
             self.throttle = Throttle::new(server.gate.threads());
         }
         match plan.pass {
@@ -194,7 +195,7 @@ impl MemoryMonitor<'_> {
         while started.elapsed() < BUSY_INTERVAL {
             let is_idle = (0..gate.threads()).all(|thread| !gate.is_in_batch(thread));
             let Some(exclusive) = is_idle.then(|| gate.try_enter_exclusive()).flatten() else { return false };
-            // CONFIG SET may have raised the limit meanwhile.
+            // Stop and take a new sample if the settings have changed: CONFIG SET may have raised `maxmemory`.
             if !std::ptr::eq(&*self.server.settings(), settings) {
                 return true;
             }
@@ -229,7 +230,8 @@ impl MemoryMonitor<'_> {
         if progress == PassStatus::Complete {
             self.pass = PassState::Complete;
         }
-        // Cap the measured time, because any excess was spent waiting for a core.
+        // Cap the measured time at about one cycle: any excess was spent waiting for a CPU, and should not lengthen the
+        // sleep.
         let took = began.elapsed().saturating_sub(waited).min(cycle + Duration::from_millis(1));
         let rest = took * (100 - data.defrag().cpu_percent()) / data.defrag().cpu_percent();
         rest.saturating_sub(waited).max(if progress == PassStatus::Blocked {
@@ -248,7 +250,7 @@ impl MemoryMonitor<'_> {
         Some(measured_bytes)
     }
 
-    /// Reads the control groups again, if they have not been read for a while.
+    /// Rereads the cgroup memory limits if the last reading is too old.
     fn read_limits_if_due(&mut self) {
         let is_busy = self.is_written && !self.limits.is_empty();
         let interval = if is_busy { BUSY_READING_INTERVAL } else { IDLE_READING_INTERVAL };
@@ -267,7 +269,8 @@ impl MemoryMonitor<'_> {
         self.follow_limit();
     }
 
-    /// Adapts the settings to a changed limit. If a slow script prevents this, the next reading tries again.
+    /// Updates the settings if the container's memory limit has changed. If a slow script prevents exclusive access,
+    /// the update is retried after the next cgroup reading.
     fn follow_limit(&mut self) {
         let limit_bytes = Container::own().last_limit_bytes();
         if limit_bytes != self.limit_bytes

@@ -17,7 +17,7 @@ pub(super) fn is_secret(name: &str) -> bool {
     }
 }
 
-/// Returns a line of the configuration as errors show it: without passwords.
+/// Returns a configuration line with its passwords redacted, for use in error messages.
 pub(super) fn line(line: &[u8]) -> String {
     let line = text_of(line).replace(|c| is_false_space(c) || c == '\x0b', " ");
     let line = &*bytes_of(&line);
@@ -27,14 +27,17 @@ pub(super) fn line(line: &[u8]) -> String {
         return shown;
     }
     let has_rules = name.eq_ignore_ascii_case("user") || name.eq_ignore_ascii_case("role");
-    // `sentinel auth-pass …` is the only directive whose second word says that a password follows.
+    // Check every word of a `sentinel` line: in `sentinel auth-pass …`, it is the second word that indicates a
+    // password.
     let is_sentinel = name.eq_ignore_ascii_case("sentinel");
     if is_secret(name) || is_sentinel && shown.split_ascii_whitespace().any(is_secret) {
-        // In a malformed line such as `requirepass=x`, the first word contains the password.
+        // Truncate the name at the first separator: in a malformed line such as `requirepass=x`, the first word
+        // contains the password.
         return format!("{} {REDACTED}", name.split(['=', ':', ',', ';']).next().unwrap_or_default());
     }
     if !has_rules {
-        // A trailing comment can contain a password, and so can a directive joined to this line by mistake.
+        // Redact a trailing comment, or a password directive joined to this line by mistake. Either can contain a
+        // password.
         let words: Vec<&str> = shown.split_ascii_whitespace().collect();
         let hides_rest = |word: &&str| begins_comment(word) || row_of(word).is_some() && is_secret(word);
         return match words.iter().position(hides_rest) {

@@ -5,7 +5,8 @@ use command_table::{FindKeys, Flags, table};
 use config::{PARAMS, Settings, Values, row_of};
 use std::collections::BTreeMap;
 
-/// Returns the errors and the warnings for the replies to `CONFIG GET *` and ACL LIST. They contain no password.
+/// Validates another server's replies to `CONFIG GET *` and ACL LIST. Returns the errors and the warnings, neither of
+/// which contain passwords.
 pub fn review(directives: &BTreeMap<String, String>, acl_lines: &[String]) -> (Vec<String>, Vec<String>) {
     let mut errors: Vec<String> = acl_lines.iter().filter_map(|line| acl::check_line(line).err()).collect();
     let mut values = Values::default();
@@ -39,7 +40,8 @@ pub fn review(directives: &BTreeMap<String, String>, acl_lines: &[String]) -> (V
 
 pub use acl::may_replicate;
 
-/// Whether one call of a command can have several keys. `name` is a full name, such as `xinfo|stream`.
+/// Whether a command can take several keys, which in a cluster must all be in one slot. `name` is a full name, such as
+/// `xinfo|stream`.
 pub fn needs_one_slot(name: &str) -> bool {
     table().find_full(name.as_bytes()).is_some_and(|command| {
         let has_several = match command.spec.keys {

@@ -22,12 +22,13 @@ use threads::{ExclusiveProof, Loading};
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The minimum time that a replica gets to start taking over, even with NOW or `shutdown-timeout 0`.
 const MIN_HANDOVER_MS: i64 = 1000;
-/// How long the shutdown waits for the first rewrite of the AOF.
+/// How long the shutdown waits for the initial AOF rewrite.
 const FIRST_AOF_BASE_MS: i64 = 2000;
 /// How long a former master keeps redirecting clients after its failover, before it exits.
 const REDIRECT_TIME: Duration = Duration::from_millis(50);
 
-/// Waits until a shutdown succeeds, or returns the error of [`Shutdown::fail`](os::Shutdown::fail).
+/// Handles shutdown requests until one succeeds. Returns an error if one is reported through
+/// [`Shutdown::fail`](os::Shutdown::fail).
 pub fn run(server: &Server) -> io::Result<()> {
     loop {
         let Some(how) = server.shutdown.wait()? else {
@@ -54,14 +55,14 @@ fn wait_while(deadline_ms: i64, condition: impl Fn() -> bool) {
     }
 }
 
-/// An attempt to shut down. It stops the parts of the server one after the other.
+/// A single shutdown attempt, which stops the server's components in order.
 struct ShutdownAttempt<'s> {
     server: &'s Server,
     how: ShutdownOptions,
 }
 
 impl ShutdownAttempt<'_> {
-    /// Returns whether the process may end.
+    /// Runs the shutdown sequence. Returns whether the process may exit.
     fn run(mut self) -> bool {
         let server = self.server;
         if !self.wait_for_cron() {
@@ -82,7 +83,8 @@ impl ShutdownAttempt<'_> {
         server.data.busy().set_ending(self.how.saving == SaveMode::No || !self.has_whole_dataset());
         // Stop all commands. If saving fails, dropping this guard lets the IO threads continue.
         let exclusive = server.gate.enter_exclusive();
-        // A partial dataset must not replace the files on disk. A full sync may have begun since the request.
+        // Do not replace the files on disk with a partial dataset. Check again here, because a full sync may have begun
+        // since the shutdown was requested.
         if !self.has_whole_dataset() {
             self.how.saving = SaveMode::No;
         }
@@ -91,7 +93,7 @@ impl ShutdownAttempt<'_> {
             Ok(is_saved) => {
                 server.replication.note_shutdown(exclusive.proof(), is_saved);
                 self.finish();
-                // The other threads stay stopped until the process has ended.
+                // Leak the guard, so that the other threads stay stopped until the process exits.
                 std::mem::forget(exclusive);
                 true
             }
@@ -123,7 +125,7 @@ impl ShutdownAttempt<'_> {
         log::notice("Rewriting the AOF before shutting down, because clients have written to this replica.");
         let deadline_ms = clock::steady_ms() + server.settings().shutdown_timeout_seconds as i64 * 1000;
         let wait = || wait_while(deadline_ms, || aof.is_rewriting() || aof.is_scheduled(&server.settings()));
-        // A running rewrite may have begun before the last write.
+        // Let any running rewrite finish, then check again: it may have begun before the last write.
         wait();
         if aof.lacks_writes() {
             aof.ask_for_rewrite(false);
@@ -131,8 +133,8 @@ impl ShutdownAttempt<'_> {
         }
     }
 
-    /// Waits briefly for the initial AOF rewrite, which would otherwise make the shutdown fail. Every full sync
-    /// triggers such a rewrite.
+    /// Waits briefly for the initial AOF rewrite, because the shutdown fails while that rewrite is running. Every full
+    /// sync triggers one.
     fn wait_for_first_aof_base(&self) {
         wait_while(clock::steady_ms() + FIRST_AOF_BASE_MS, || self.server.disk.aof().writes_first_base());
     }
@@ -184,8 +186,8 @@ impl ShutdownAttempt<'_> {
         !self.server.shutdown.is_aborted()
     }
 
-    /// If `is_leaving`, pauses writes, which replicas might miss, and withdraws this node from elections. Otherwise,
-    /// reverts both.
+    /// If `is_leaving` is true, pauses writes so that replicas cannot miss any, and withdraws this node from elections.
+    /// If it is false, undoes both.
     fn set_leaving(&self, is_leaving: bool) {
         self.server.data.holds().set_writes_held(HoldOwner::Shutdown, is_leaving);
         if let Some(cluster) = &self.server.cluster {
@@ -198,7 +200,7 @@ impl ShutdownAttempt<'_> {
         if self.server.replication.is_replica() {
             return;
         }
-        // A replica that has just started may not be connected yet.
+        // Wait briefly even if no replica is connected: one that has just started may be about to connect.
         let connected_by_ms = clock::steady_ms() + MIN_HANDOVER_MS;
         loop {
             let may_begin = clock::steady_ms()
@@ -217,7 +219,7 @@ impl ShutdownAttempt<'_> {
             std::thread::sleep(POLL_INTERVAL);
         }
         wait_while(deadline_ms, || !cluster.is_settled());
-        // Redirect the paused writes, so that their clients know that they were not executed.
+        // Release the paused writes, so that their clients get a redirect and know that the writes were not executed.
         if self.server.replication.is_replica() {
             self.server.data.holds().release(HoldOwner::Shutdown);
             std::thread::sleep(REDIRECT_TIME);
@@ -233,7 +235,7 @@ impl ShutdownAttempt<'_> {
             .saturating_sub(self.server.replication.confirmed_by(replica.acked_offset))
     }
 
-    /// Logs which replicas have not received everything.
+    /// Logs the replicas that have not acknowledged all writes.
     fn log_lagging(&self) {
         let replicas = self.server.replication.replicas();
         let now_ms = clock::steady_ms();
@@ -299,8 +301,7 @@ impl ShutdownAttempt<'_> {
         if self.server.disk.aof().is_open() {
             log::notice("Calling fsync() on the AOF file.");
         }
-        // An error does not prevent the shutdown: another attempt would fail, too, and the disk may be the reason for
-        // the shutdown.
+        // Shut down even if this fails: a retry would fail too, and a faulty disk may be the reason for the shutdown.
         if let Err(error) = self.server.disk.aof().finish_for_shutdown(proof) {
             log::warning(&format!("Error writing the append only file at exit: {error}."));
             is_saved = false;

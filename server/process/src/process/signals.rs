@@ -9,14 +9,14 @@ use signal_hook::iterator::Signals;
 use std::io;
 use std::sync::Arc;
 
-/// Replaces the default actions of the signals, and queues them for [`handle`].
+/// Installs signal handlers that queue each signal for [`handle`].
 pub(super) fn catch() -> io::Result<Signals> {
     // Signals that `handle` does not act on are effectively ignored. Catching SIGXFSZ makes a write beyond `ulimit -f`
     // return an error instead of killing the process.
     Signals::new([SIGTERM, SIGINT, SIGHUP, SIGPIPE, SIGUSR1, SIGUSR2, SIGALRM, SIGABRT, SIGXFSZ])
 }
 
-/// Handles signals on a thread of its own until the process ends.
+/// Spawns a thread that handles signals until the process exits.
 pub(super) fn handle(mut signals: Signals, server: Arc<Server>) -> io::Result<()> {
     std::thread::Builder::new().name("signals".into()).spawn(move || {
         for signal in signals.forever() {

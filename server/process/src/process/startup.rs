@@ -1,6 +1,6 @@
 //! The steps from a parsed configuration to a [`Server`] without sockets, threads or data.
 //!
-//! A [check](super::check) runs them too, so it reports the same errors and warnings as a real start.
+//! A [dry run](super::check) takes the same steps, so it reports the same errors and warnings as a real start.
 
 use super::cli::Start;
 use super::config_file::ConfigPurpose;
@@ -22,7 +22,7 @@ pub struct PreparedStartup {
 
 /// Sets up the process: its directory, log and limits. With `daemonize yes`, only the daemon returns.
 ///
-/// Requires: no other thread is running, because this may fork. A check never forks.
+/// Requires: no other thread is running, because this may fork. A dry run never forks.
 pub fn prepare(start: Start) -> io::Result<PreparedStartup> {
     let settings = Settings::from_values(&start.loaded.values);
     let hidden = title::hide_args(&start.secret_args);
@@ -35,7 +35,7 @@ pub fn prepare(start: Start) -> io::Result<PreparedStartup> {
     if start.sentinel.is_some() {
         check_sentinel_file(start.file.as_deref())?;
     }
-    // A daemon's errors after this point do not affect the exit code.
+    // When daemonizing, the parent exits with 0 here, so later errors cannot affect the exit code that the caller sees.
     if start.purpose == ConfigPurpose::Start {
         become_service(&settings)?;
         announce(start.configured);
@@ -106,7 +106,7 @@ fn become_service(settings: &Settings) -> io::Result<()> {
     let is_supervised = supervised::detect(&settings.supervised) != supervised::ServiceManager::None;
     if settings.daemonize && !is_supervised {
         daemon::detach().map_err(failed("Can't daemonize"))?;
-        // With `logfile /dev/stdout`, the old descriptor would keep the caller's pipe open.
+        // Reopen the log: with `logfile /dev/stdout`, the old descriptor would keep the caller's pipe open.
         open_log_file(settings)?;
     }
     crash::report_panics(settings.use_exit_on_panic);
@@ -150,7 +150,8 @@ fn set(values: &mut Values, name: &str, text: &str) {
     let _ = values.set(row, &[text.to_owned()]);
 }
 
-/// As in Redis, `databases` becomes 1 in a cluster. Valkey ignores it there.
+/// Forces `databases` to 1 in cluster mode, as Redis does. With the Valkey identity, the setting is left alone, because
+/// Valkey ignores it in a cluster.
 fn limit_databases_in_cluster(settings: &Settings, values: &mut Values) {
     let row = row_of("databases").expect("in the table");
     let databases = values.get(row).to_text(&PARAMS[row]);
@@ -160,8 +161,8 @@ fn limit_databases_in_cluster(settings: &Settings, values: &mut Values) {
     }
 }
 
-/// Seeds the hash function for keys, so that nobody can choose keys that collide. `hash-seed` gives the same order of
-/// keys each time, and so does `BALAS_HASH_SEED` for tests.
+/// Seeds the key hash function. The seed is random by default, so that an attacker cannot choose colliding keys.
+/// `hash-seed`, or `BALAS_HASH_SEED` in tests, sets a fixed seed, which makes the key order reproducible.
 fn seed_hash(settings: &Settings) {
     let fixed = std::env::var("BALAS_HASH_SEED").ok().and_then(|seed| seed.parse().ok());
     let seeds = match (settings.hash_seed.as_str(), fixed) {

@@ -1,7 +1,8 @@
-//! `--check-system`: checks whether settings of this machine make a server slow. The checks have the same
-//! names as in Redis.
+//! `--check-system`: looks for system settings that would slow the server down. The checks have the same names as in
+//! Redis.
 //!
-//! Memory overcommit causes a warning only if it is off. The default is enough, because snapshots do not fork.
+//! Memory overcommit causes a warning only if it is disabled. The kernel's default mode is sufficient, because
+//! snapshots do not fork.
 
 use os::clock;
 use os::limits::cpu_of_process;
@@ -42,12 +43,12 @@ pub fn run() -> ExitCode {
     code
 }
 
-/// Returns the first line of a file of the kernel.
+/// Returns the first line of a file in `/proc` or `/sys`.
 fn read_kernel_file(file: KernelFile) -> Option<String> {
     file.read().ok()?.lines().next().map(|line| line.trim().to_owned())
 }
 
-/// Checks a setting of the kernel.
+/// Reads a kernel setting, and returns `warning` if `is_bad` is true for its value.
 fn check_setting(file: KernelFile, is_bad: impl FnOnce(&str) -> bool, warning: &str) -> Finding {
     match read_kernel_file(file) {
         None => Finding::Skipped,
@@ -58,7 +59,7 @@ fn check_setting(file: KernelFile, is_bad: impl FnOnce(&str) -> bool, warning: &
 
 /// Checks that reading the clock needs no system call.
 fn clock_is_fast() -> Finding {
-    /// Five kernel ticks, because the kernel accounts CPU time in whole ticks.
+    /// How long to measure. This spans five kernel ticks, because the kernel accounts for CPU time in whole ticks.
     const MEASURED_TIME: Duration = Duration::from_millis(50);
     let before = cpu_of_process();
     let start = clock::monotonic();

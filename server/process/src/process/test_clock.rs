@@ -14,7 +14,7 @@ use std::{io, thread};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
-/// Does nothing unless the environment enables the test clock.
+/// Starts the thread that applies clock changes on SIGUSR2, if the environment enables the test clock.
 ///
 /// Requires: no data is loaded, and no command is running.
 pub(super) fn start(server: Arc<Server>) -> io::Result<()> {
@@ -24,7 +24,7 @@ pub(super) fn start(server: Arc<Server>) -> io::Result<()> {
     ));
     let mut signals = Signals::new([SIGUSR2])?;
     set_offset(Request::read(&dir)?);
-    // The report file signals to the controller that the SIGUSR2 handler is installed.
+    // Write an initial report file to tell the controller that the SIGUSR2 handler is installed.
     Report::default().write(&dir)?;
     thread::Builder::new().name("test-clock".into()).spawn(move || {
         let mut stats = None;
@@ -60,7 +60,8 @@ fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
         data_clock::now_ms()
     });
     let is_paused = data.holds().is_in_effect(HoldOwner::ClientPause);
-    // If the test has suspended expiry, expired keys are only hidden, as they would be after a real wait.
+    // Do not delete keys if the test has suspended expiry. Expired keys are then only hidden, as if real time had
+    // passed.
     let is_suspended =
         is_paused || server.config.switches.expiry_paused.load(Relaxed) || server.settings().import_mode;
     let is_held = !is_suspended && expire(server, now_ms, stats);
@@ -78,7 +79,7 @@ fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
     }
 }
 
-/// Deletes all expired keys. Returns whether any remain.
+/// Tries to delete all expired keys. Returns whether any remain.
 fn expire(server: &Server, now_ms: i64, stats: &ThreadStats) -> bool {
     let _one_broadcast = server.data.tracking().begin_broadcast_batch(&server.mailboxes);
     let outcome = server.data.expire_all(now_ms);
@@ -94,7 +95,8 @@ fn deliver_mail(server: &Server) {
     between_batches(server, || ());
 }
 
-/// Runs `f` with exclusive access. Does not request access during a slow script, which would block SCRIPT KILL.
+/// Runs `f` with exclusive access. Waits for any slow script to end first, because a pending request for exclusive
+/// access would block SCRIPT KILL.
 fn between_batches<R>(server: &Server, f: impl FnOnce() -> R) -> R {
     let is_busy = || server.data.busy().is_any();
     loop {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 #[derive(Default)]
 pub(crate) struct SharedCjsonSettings {
     settings: Mutex<CjsonSettings>,
-    /// The number of changes. It is written while `settings` is locked.
+    /// Incremented on each change, while `settings` is locked.
     version: AtomicU64,
 }
 

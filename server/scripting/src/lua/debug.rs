@@ -12,13 +12,14 @@ use std::rc::Rc;
 /// The maximum depth of nested tables that are shown.
 const DEPTH_MAX: usize = 10;
 
-/// The significant digits of a number that are shown.
+/// The number of significant digits used to print a Lua number.
 const DIGITS: usize = 6;
 
 /// The number of bytes quoted between checks for interruption.
 const QUOTED_PIECE_BYTES: usize = 4096;
 
-/// The cost of inspecting one stack level. It is metered because tail calls can create billions of levels.
+/// The interpreter steps charged for inspecting one stack level. Tail calls can create billions of levels, so a stack
+/// walk must be interruptible.
 const STEPS_PER_LEVEL: usize = 100;
 
 /// Calls `f` with the debugging session of the running script, if there is one.
@@ -64,7 +65,7 @@ fn at_line(lua: &mut Lua, shared: &NativeContext, globals: Table, line: usize) -
     }
 }
 
-/// Runs a text as an expression, or as a statement if it is not an expression.
+/// Evaluates `code` as an expression, or as a statement if it is not an expression, and logs the result.
 fn eval(lua: &mut Lua, code: &[u8]) -> Result<()> {
     const NAME: &[u8] = b"@ldb_eval";
     let mark = lua.mark();
@@ -97,7 +98,7 @@ fn call(lua: &mut Lua, shared: &NativeContext, words: &[Vec<u8>]) -> Result<()> 
     if result == Err(Error::Interrupted) { Err(Error::Interrupted) } else { Ok(()) }
 }
 
-/// Prints the innermost local variable called `name`, or else KEYS or ARGV.
+/// Prints the innermost local variable called `name`. The only globals that can be printed are KEYS and ARGV.
 fn print_variable(lua: &Lua, globals: Table, name: &[u8]) -> Result<()> {
     for level in (0..).take_while(|&level| lua.frame(level).is_some()) {
         lua.charge(STEPS_PER_LEVEL)?;
@@ -137,7 +138,7 @@ fn trace(lua: &Lua) -> Result<()> {
     Ok(())
 }
 
-/// redis.breakpoint
+/// `redis.breakpoint`: asks the debugger to stop. Returns false to the script if it is not being debugged.
 pub(crate) fn breakpoint(lua: &mut Lua) -> Result<usize> {
     lua.return_value(with_debugger(Debugger::ask_to_stop).is_some())
 }

@@ -1,4 +1,4 @@
-//! The globals of scripts and functions. They and all tables in them are read-only.
+//! Sets up the globals for scripts and functions. The globals table and every table reachable from it are read-only.
 
 use super::state::NativeContext;
 use super::{debug, errors, redis, register};
@@ -41,7 +41,7 @@ pub(super) fn open(
     Ok(cjson)
 }
 
-/// Creates the restricted globals used while loading a library. They cannot run commands.
+/// Creates the restricted globals used while loading a library, which provide no way to run commands.
 pub(crate) fn for_loading(lua: &mut Lua, shared: &Rc<NativeContext>) -> Result<Table> {
     let globals = lua.table(0, 0)?;
     let api = redis::log_and_versions(lua)?;
@@ -64,8 +64,8 @@ pub(crate) fn save_globals(lua: &mut Lua) -> Result<Table> {
     Ok(saved)
 }
 
-/// For each key in `names`, sets that global to its value in `values`. The table is modified in place, because a
-/// library's functions keep the environment that they were created with.
+/// For each key in `names`, sets that global to its value in `values`. The globals table is modified in place, because
+/// a library's functions keep the environment that they were created with.
 pub(crate) fn replace_globals(lua: &mut Lua, names: Table, values: Table) -> Result<()> {
     let globals = lua.globals();
     let mut cursor = 0;
@@ -98,7 +98,7 @@ fn refuse_missing_fields(lua: &mut Lua, table: Table) -> Result<()> {
     lua.set_metatable(table, Some(metatable))
 }
 
-/// Makes a table read-only, with its metatable and all tables in it.
+/// Recursively makes a table, its metatable and all nested tables read-only.
 fn protect(lua: &mut Lua, table: Table) -> Result<()> {
     if lua.is_readonly(table) {
         return Ok(());

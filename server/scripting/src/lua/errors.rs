@@ -17,8 +17,8 @@ pub(super) fn shown(text: &[u8]) -> &[u8] {
     before_nul(&text[..text.len().min(TEXT_MAX_BYTES)])
 }
 
-/// Adds an error code as Redis does: a text that begins with `-` and contains a space has its own code, any
-/// other text gets `ERR`.
+/// Ensures that a message starts with an error code, as Redis does. A message of the form `-CODE text` keeps its own
+/// code; any other message is prefixed with `ERR`.
 fn with_code(text: &[u8]) -> Vec<u8> {
     let (code, mut message) = match text {
         [b'-', rest @ ..] => {

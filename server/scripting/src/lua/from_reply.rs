@@ -1,4 +1,4 @@
-//! Converts the replies of our own commands to Lua values.
+//! Converts the replies of commands called by a script to Lua values.
 
 use super::errors;
 use super::state::InternedNames;
@@ -6,8 +6,8 @@ use lua::extensions::{list_for, set_text};
 use lua::{Lua, Result, Str, Value, number};
 use protocol::number::parse_i64;
 
-/// Converts a reply by the rules of Redis: an integer becomes a number, a null bulk string false, a null nil, a status
-/// a table with `ok`, and so on.
+/// Converts a reply using Redis' rules. For example, an integer becomes a number, a null bulk string becomes `false`, a
+/// RESP3 null becomes `nil`, and a status becomes a table with an `ok` field.
 #[inline]
 pub(super) fn convert(lua: &mut Lua, names: &InternedNames, reply: &[u8]) -> Result<Value> {
     Reader { lua, names, rest: reply }.value()
@@ -19,7 +19,7 @@ struct Reader<'a> {
     rest: &'a [u8],
 }
 
-/// Parses the length in a RESP header. Returns `None` for the -1 of a null.
+/// Parses the length in a RESP header. Returns `None` for -1, which denotes a null.
 #[inline]
 fn length(digits: &[u8]) -> Option<usize> {
     digits
@@ -28,7 +28,7 @@ fn length(digits: &[u8]) -> Option<usize> {
 }
 
 impl<'a> Reader<'a> {
-    /// Returns this many bytes, and skips the line break after them.
+    /// Consumes and returns `len` bytes, then skips the trailing CRLF.
     #[inline]
     fn take(&mut self, len: usize) -> &'a [u8] {
         let (bytes, rest) = self.rest.split_at(len.min(self.rest.len()));
@@ -71,7 +71,7 @@ impl<'a> Reader<'a> {
             b'(' => self.lua.string(line).and_then(|text| self.only_field(names.big_number, text.into())),
             b'=' => self.verbatim(len().unwrap_or(0)),
             b'|' => {
-                // Attributes are not shown to scripts.
+                // Skip RESP3 attributes, which are not exposed to scripts.
                 self.array(2 * len().unwrap_or(0))?;
                 self.value()
             }

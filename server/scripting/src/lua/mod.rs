@@ -1,7 +1,7 @@
 //! Runs scripts and functions with the `lua` crate.
 //!
-//! Each thread has a Lua state for scripts and one for functions, which it creates when it first needs them. A state
-//! compiles each script or library once.
+//! Each thread has two lazily created Lua states: one for scripts and one for functions. A state compiles each script
+//! or library once.
 //!
 //! **Invariant:** every table that exists before a run is read-only, except for those in a function's own library. So
 //! no Lua value carries over between scripts. As in Redis, the cjson settings and the `math.random` seed do carry over,
@@ -30,11 +30,11 @@ use state::State;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Above this memory usage, all compiled scripts are dropped, and recompiled on demand.
+/// If a Lua state uses more memory than this, all its compiled scripts are dropped, to be recompiled on demand.
 const COMPILED_MAX_BYTES: usize = 256 << 20;
 
-/// Evicted scripts are pruned after this many compilations, or after the compiled set grows by an eighth, whichever is
-/// more.
+/// The minimum number of compilations between sweeps that drop the compiled code of scripts evicted from the script
+/// cache. The interval is an eighth of the number of compiled scripts, if that is larger.
 const EVICTED_MIN: usize = 32;
 
 /// The amount of garbage that the once-a-second cleanup tolerates.
@@ -61,12 +61,12 @@ struct ScriptRuntime {
 
 struct FunctionRuntime {
     state: State,
-    /// By library id and function name.
+    /// The compiled functions, keyed by library ID and then by function name.
     compiled: HashMap<u64, HashMap<Vec<u8>, Root>>,
 }
 
 impl ScriptRuntime {
-    /// Returns the function of a script, and compiles it if this state has not done so.
+    /// Returns a script's compiled Lua function, compiling it on first use in this state.
     fn function(&mut self, script: &Arc<Script>) -> Result<Value, ErrorText> {
         match self.compiled.get(&script.sha) {
             Some((function, _)) => Ok(function.get()),
@@ -111,8 +111,9 @@ impl FunctionRuntime {
         functions.map_err(|text| [b"Error registering functions: ", &*text].concat())
     }
 
-    /// Returns a library function, first running the library's code if this state has not done so. That cannot be
-    /// interrupted, but the same code has already finished within the FUNCTION LOAD timeout.
+    /// Returns a library function, first loading the library if this state has not done so. Loading cannot be
+    /// interrupted here, which is acceptable because the same code has already finished within the FUNCTION LOAD
+    /// timeout.
     fn function(&mut self, library: &Library, name: &[u8]) -> Result<Value, ErrorText> {
         if !self.compiled.contains_key(&library.id) {
             let functions = self.compile(library.code()).and_then(|chunk| self.load(&chunk, None))?;
@@ -178,7 +179,7 @@ impl Interpreter {
         }
     }
 
-    /// Compiles a script, and analyzes which keys it can access. The error has no error code yet.
+    /// Compiles a script and analyzes which keys it can access. On failure, returns a message without an error code.
     pub(crate) fn compile(&mut self, script: &Arc<Script>) -> Result<(), ErrorText> {
         let scripts = self.for_scripts();
         let chunk = scripts.function(script)?;
@@ -195,7 +196,7 @@ impl Interpreter {
         let keeps_state = loader.state.can_keep_state(functions.iter().map(|(_, function)| function));
         let proven = loader.state.reach(chunk.get(), functions.iter().map(|(_, function)| function));
         for ((spec, _), reach) in functions.iter_mut().zip(proven.unwrap_or_default()) {
-            // A stateful library may have stored a key that an earlier call declared.
+            // A stateful library may have stored a key name from an earlier call, so it can access undeclared keys.
             spec.reach = if keeps_state { reach.max(KeyReach::NamedKeys) } else { reach };
         }
         Ok(LoadedCode { functions: functions.into_iter().map(|(spec, _)| spec).collect(), keeps_state })

@@ -4,7 +4,7 @@ use command_table::{BeginSearch, Command, FindKeys, Flags, KeyFlags, KeySpec, ta
 use lua::{Argument, CommandCall};
 use protocol::number::parse_u64;
 
-/// The flags of unbounded commands: they access more than the keys that their arguments name.
+/// The flags that mark a command as unbounded, meaning that it can access more than the keys named in its arguments.
 pub const UNBOUNDED: Flags = Flags::EXCLUSIVE
     .union(Flags::WALKS)
     .union(Flags::TWO_DATABASES)
@@ -17,15 +17,15 @@ pub enum KeyReach {
     /// Only the keys passed in KEYS.
     #[default]
     DeclaredKeys,
-    /// Any key of the selected database, by its name.
+    /// Any key in the selected database, but only through commands that name their keys.
     NamedKeys,
     /// Anything: the analysis failed, or the script can call an [unbounded](UNBOUNDED) command.
     Everything,
 }
 
 impl KeyReach {
-    /// Whether a script without exclusive access may call a command. This is a safety check, which fails only if the
-    /// analysis was wrong.
+    /// Whether a script running without exclusive access to the keyspace may call a command with these flags. This is a
+    /// safety check, which fails only if the analysis was wrong.
     ///
     /// If `needs_more_slots` is set, the command would lock slots out of order. That could deadlock unless there is
     /// only one IO thread.
@@ -43,7 +43,7 @@ impl KeyReach {
 
     fn of_command(command: &Command, call: &CommandCall<'_>) -> KeyReach {
         let spec = command.spec;
-        // NOSCRIPT commands count too, because DEBUG can allow them.
+        // Treat NOSCRIPT commands as unbounded too, because DEBUG can allow scripts to call them.
         if spec.flags.intersects(UNBOUNDED | Flags::NOSCRIPT) {
             return KeyReach::Everything;
         }

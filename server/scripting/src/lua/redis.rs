@@ -22,13 +22,14 @@ const REPL_REPLICAS: i32 = 2;
 /// The argument buffer is reused, unless it has grown beyond this size.
 const SPARE_BYTES: usize = 64 << 10;
 
-/// Larger aggregate replies are copied before conversion, so that the script can be interrupted during it.
+/// Aggregate replies above this size are copied before conversion to Lua values. Copying ends the borrow of the host,
+/// so that the conversion can be interrupted.
 const BORROWED_REPLY_BYTES: usize = 128 << 10;
 
 /// The number of bytes hashed between checks for interruption.
 const HASHED_PIECE_BYTES: usize = 32 << 10;
 
-/// Longer lines of `redis.log` are truncated.
+/// The length at which `redis.log` messages are truncated.
 const LOG_LINE_BYTES: usize = 1 << 20;
 
 /// Whether a command's error is raised or returned.
@@ -64,7 +65,7 @@ pub(super) fn library(lua: &mut Lua, shared: &Rc<NativeContext>) -> Result<Table
     Ok(redis)
 }
 
-/// Creates the part of the table that also exists while a library is loaded.
+/// Creates the subset of the `redis` table that is also available while a library is loading.
 pub(crate) fn log_and_versions(lua: &mut Lua) -> Result<Table> {
     let redis = lua.table(0, 0)?;
     lua.register(redis, "log", log_line)?;
@@ -95,7 +96,7 @@ fn call(lua: &mut Lua, shared: &NativeContext, on_error: OnError) -> Result<usiz
     }
 }
 
-/// Copies the arguments. Raises an error table if they cannot form a command.
+/// Copies the Lua call's arguments into `argv`. Raises an error table if they cannot form a command.
 fn read_command(lua: &mut Lua, argv: &mut ArgVec) -> Result<()> {
     argv.clear();
     if lua.arg_count() == 0 {
@@ -131,13 +132,13 @@ fn push_number(argv: &mut ArgVec, n: f64) {
     }
 }
 
-/// The reply of a command.
+/// A command's reply: either a Lua value, or a copy of a large RESP reply that has yet to be converted.
 enum CommandReply {
     Converted(Value),
     Long(Vec<u8>),
 }
 
-/// Runs a command, and returns its reply. Raises an error table if that is an error.
+/// Runs a command and returns its reply. An error reply is raised as an error table.
 pub(super) fn run_command(lua: &mut Lua, names: &InternedNames, argv: Argv<'_>) -> Result<Value> {
     let answer = with_host(|host| {
         let refusal = match debug::call_and_log(host, argv) {
@@ -187,7 +188,7 @@ fn reply_table(lua: &mut Lua, make: fn(&mut Lua, lua::Str) -> Result<Table>) -> 
     lua.return_value(table)
 }
 
-/// Adds an error code if the text has none.
+/// `redis.error_reply`: creates an error table, adding an error code if the text has none.
 fn error_reply(lua: &mut Lua, text: lua::Str) -> Result<Table> {
     let text = errors::shown(lua.bytes(text));
     let text = [b"-", text.strip_prefix(b"-").unwrap_or(text)].concat();
@@ -221,7 +222,7 @@ fn log_line(lua: &mut Lua) -> Result<usize> {
         }
     }
     log::line(level, &String::from_utf8_lossy(&line));
-    // Writing a line takes as long as thousands of instructions.
+    // Charge extra interpreter steps, because writing a log line takes as long as thousands of instructions.
     lua.charge(1000 + line.len())?;
     Ok(0)
 }
@@ -240,7 +241,7 @@ fn sha1hex(lua: &mut Lua) -> Result<usize> {
     lua.return_bytes(Sha::finish(hasher).as_bytes())
 }
 
-/// Returns the argument of a function that takes one integer. Any other value counts as 0.
+/// Returns the argument of a function that takes one integer. A non-numeric argument is treated as 0.
 fn only_int(lua: &mut Lua, function: &str) -> Result<i32> {
     if lua.arg_count() != 1 {
         return Err(raise(lua, &format!("redis.{function}() requires one argument.")));

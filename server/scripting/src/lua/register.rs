@@ -1,4 +1,4 @@
-//! `redis.register_function`, which the code of a library calls while it is loaded.
+//! `redis.register_function`, which a library calls while it is being loaded.
 
 use super::errors::raise;
 use super::state::{NativeContext, check_size};
@@ -43,7 +43,7 @@ pub(crate) fn register_function(lua: &mut Lua, shared: &NativeContext) -> Result
     if shared.loading.borrow().as_ref().is_some_and(|loading| loading.names.contains(&spec.name)) {
         return Err(raise(lua, "Function already exists in the library"));
     }
-    // Nothing below may poll, because the poll callback also borrows `loading`.
+    // The code below must not trigger the interpreter's poll callback, which also borrows `loading`.
     let mut loading = shared.loading.borrow_mut();
     let Some(loading) = loading.as_mut() else { return Ok(0) };
     loading.bytes +=

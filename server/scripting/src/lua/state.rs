@@ -32,13 +32,13 @@ scoped_tls_hkt::scoped_thread_local!(
     static mut HOST: for<'a> &'a mut (dyn Host + 'a)
 );
 
-/// Calls `f` with the host. Returns `None` if no script runs, or inside another call of this function.
+/// Calls `f` with the host. Returns `None` if no script is running, or if called reentrantly.
 #[inline]
 pub(crate) fn with_host<R>(f: impl FnOnce(&mut dyn Host) -> R) -> Option<R> {
     HOST.is_set().then(|| HOST.with(|host| f(host)))
 }
 
-/// Lets the host serve other clients, or end the script.
+/// Gives the host a chance to serve other clients or abort the script.
 pub(super) fn tick(host: &mut dyn Host) -> Result<()> {
     match host.tick() {
         TickResult::Continue => Ok(()),
@@ -96,7 +96,7 @@ pub(super) struct NativeContext {
     pub argv: RefCell<ArgVec>,
     /// The library that is being loaded, if any.
     pub loading: RefCell<Option<LibraryLoad>>,
-    /// The script has ended, and its garbage is being collected.
+    /// Whether a garbage collection is in progress between runs. The poll callback must not abort that collection.
     is_tidying: Cell<bool>,
     memory: RefCell<MemoryCharge>,
 }
@@ -178,7 +178,8 @@ impl State {
         self.lua.can_keep_state(functions.filter_map(|function| function.get().as_function()))
     }
 
-    /// Returns the keys that a script, or each function of a library, can access. Returns `None` if the analysis fails.
+    /// Returns a bound on the keys that a script, or each function of a library, can access. Returns `None` if the
+    /// analysis fails.
     pub(super) fn reach<'a>(
         &self,
         chunk: Value,
@@ -189,10 +190,10 @@ impl State {
         self.lua.rate_calls(chunk.as_function()?, &functions, KeyReach::of_call)
     }
 
-    /// Frees all garbage. Requires: no script runs.
+    /// Frees all garbage. Requires: no script is running.
     pub(super) fn collect(&mut self) {
         self.shared.is_tidying.set(true);
-        // If this collection fails, the next one frees the rest.
+        // Ignore errors: the next collection frees any remaining garbage.
         let _ = self.lua.collect();
         self.shared.is_tidying.set(false);
         self.least_bytes = self.used_bytes();
@@ -269,7 +270,7 @@ impl State {
         self.lua.unwind(mark);
         self.lua.set_globals(self.globals);
         if let Code::Script(_) = job.code {
-            // This can fail only if the fields were never set, in which case there is nothing to clear.
+            // Clear KEYS and ARGV. This can fail only if they were never set, in which case there is nothing to clear.
             let _ = self.set_arguments(Value::NIL, Value::NIL);
         }
         if self.may_have_garbage(GARBAGE_MAX_BYTES) {
@@ -312,7 +313,7 @@ impl State {
         result
     }
 
-    /// Describes the error that has ended a run. Requires: its frames have not been unwound.
+    /// Converts the error that ended a run to a `RunResult`. Requires: the Lua call stack has not been unwound.
     #[cold]
     fn failure(&mut self, error: Error, name: &[u8]) -> RunResult {
         let lua = &mut self.lua;

@@ -1,4 +1,4 @@
-//! Writes the value that a script has returned as a reply.
+//! Converts a script's return value to a RESP reply.
 //!
 //! A small table can expand to a huge reply by referencing another table many times. The reply size is therefore
 //! limited, and writing it can be interrupted.
@@ -20,7 +20,7 @@ const BYTES_PER_TICK: usize = 256 << 10;
 /// The fixed cost of one value in bytes, which approximates both its processing time and its RESP header.
 const BYTES_PER_VALUE: usize = 16;
 
-/// Writes the reply, or nothing if this fails.
+/// Writes `value` as the reply. On failure, discards any partial output.
 pub(super) fn write(lua: &mut Lua, names: &InternedNames, host: &mut dyn Host, value: Value) -> Result<()> {
     let start = host.writer().out.len();
     let mut writer =
@@ -42,13 +42,13 @@ struct Writer<'a> {
     /// Where the reply begins in the host's buffer.
     start: usize,
     unticked_bytes: usize,
-    /// The errors in the reply that the statistics do not include yet.
+    /// Errors in the reply that have yet to be counted in the error statistics.
     uncounted: Vec<ReplyError>,
     has_error: bool,
 }
 
 impl<'a> Writer<'a> {
-    /// Accounts for `bytes` about to be written, and periodically checks the size limits and for interruption.
+    /// Accounts for `bytes` about to be written. Periodically enforces the size limits and checks for interruption.
     #[inline]
     fn spend(&mut self, bytes: usize) -> Result<()> {
         self.unticked_bytes += bytes;
@@ -159,7 +159,8 @@ impl<'a> Writer<'a> {
         self.host.writer().double_text(&text);
     }
 
-    /// Returns a table's next entry. Skipped empty slots also count as work.
+    /// Returns a table's next entry. Every slot scanned, even an empty one, counts toward the next check for
+    /// interruption.
     fn next_entry(&mut self, table: Table, cursor: &mut usize) -> Result<Option<(Value, Value)>> {
         let before = *cursor;
         let entry = self.lua.next_entry(table, cursor)?;

@@ -1,5 +1,8 @@
 //! Determines which server has the newest data after restarts, and which servers to wait for before deciding.
 //!
+//! A restarted Balas master is *unconfirmed* until Sentinels tell it that it is still the master. The *configured
+//! master* is the server that this Sentinel has on record as master, regardless of the role that the server reports.
+//!
 //! Balas servers compare their replication histories themselves, and a replica with newer data refuses to sync from its
 //! master. A Sentinel therefore neither confirms a restarted master nor chooses a replica until all servers have
 //! compared their data.
@@ -21,7 +24,7 @@ pub(super) enum WaitReason {
     FirstInfo,
     Comparing,
     Absent,
-    /// This wait has no time limit.
+    /// The server is loading its data. This wait has no time limit.
     Loading,
 }
 
@@ -36,7 +39,7 @@ impl Server {
         self.role == Some(Role::Master) || self.info.watch_state.is_some_and(|state| state.was_master)
     }
 
-    /// Returns for how long both servers have been seen with their data loaded.
+    /// Returns how long this Sentinel has seen both servers running with their data loaded.
     fn ready_with_ms(&self, other: &Server, now_ms: i64) -> i64 {
         now_ms - self.new_run_ms.max(other.new_run_ms).unwrap_or(now_ms)
     }
@@ -46,7 +49,8 @@ impl Master {
     /// While the master's role is unconfirmed, returns the longest-lasting reason to wait for another server.
     pub(super) fn awaited_copy(&self, cx: &Cx<'_>) -> Option<WaitReason> {
         let state = self.server.info.watch_state.filter(|state| state.role != RoleState::Settled)?;
-        // If sentinel.conf was regenerated, only a replica's INFO reveals whether it used to be a master.
+        // If sentinel.conf was regenerated, count a replica as known only once its INFO has arrived: nothing else
+        // reveals whether it used to be a master.
         let remembers = self.has_saved_state || self.config_epoch > 0;
         let known = self.replicas.values().filter(|replica| remembers || replica.server.info_ms.is_some());
         let unknown = (known.count() < state.awaited_replicas).then_some(WaitReason::Absent);
@@ -71,7 +75,8 @@ impl Master {
         }
         let may_be_newer = master.may_lack_data || self.has_forgotten_failover(cx);
         if !server.is_current() {
-            // The server may be unreachable only briefly, because every role change disconnects the Sentinels.
+            // An unreachable server can still be worth waiting for, because every role change briefly disconnects the
+            // Sentinels.
             let may_have_more = may_be_newer && !master.is_stopped_cache || server.info.master_lost_data;
             let may_return =
                 !server.down.is_down || master.awaited_replicas > 0 && self.has_forgotten_failover(cx);
@@ -81,7 +86,7 @@ impl Master {
             return may_be_newer.then_some(WaitReason::Loading);
         }
         if server.info.master_lost_data {
-            // A server that has just returned counts as down until the next tick.
+            // A server that has just come back stays marked down until the next tick, so wait until it can be promoted.
             return server.down.is_down.then_some(WaitReason::Comparing);
         }
         let will_compare = may_be_newer && server.was_master()
@@ -89,7 +94,7 @@ impl Master {
         (will_compare && server.info.watch_state.is_some()).then_some(WaitReason::Comparing)
     }
 
-    /// Returns whether this Sentinel knows of no failover, although another server has been a master.
+    /// Returns whether the replicas show signs of a past failover of which this Sentinel has no record.
     pub(super) fn has_forgotten_failover(&self, cx: &Cx<'_>) -> bool {
         let shows_failover = |replica: &Replica| {
             replica.server.was_master()
@@ -121,7 +126,7 @@ impl Master {
             && !is_continued
     }
 
-    /// Returns the suitable replica with the most data. The priority decides only between equal copies.
+    /// Returns the eligible replica with the highest replication offset. Replica priority only breaks ties.
     fn longest_copy(&self, cx: &Cx<'_>, eligible: impl Fn(&Replica) -> bool) -> Option<&Address> {
         let longer = |address: &&Address| {
             self.best_replica(cx, |replica| {
@@ -131,7 +136,7 @@ impl Master {
         std::iter::successors(self.best_replica(cx, &eligible), longer).last()
     }
 
-    /// Returns the replica that takes over, because it has newer data than the running master.
+    /// Returns the replica to promote, if any has newer data than the running master.
     pub(super) fn newer_copy(&self, cx: &Cx<'_>) -> Option<&Address> {
         if !self.server.is_ready() || self.server.role != Some(Role::Master) {
             return None;
@@ -140,15 +145,15 @@ impl Master {
         (self.has_kept_running(address) || self.awaited_copy(cx).is_none()).then_some(address)
     }
 
-    /// Returns whether a replica has synced with the master since its own startup. If so, there is no need to wait for
-    /// restarted servers.
+    /// Returns whether a replica has synced with the master since the replica started. If so, it can be promoted
+    /// without waiting for other restarted servers.
     fn has_kept_running(&self, address: &Address) -> bool {
         let replica = &self.replicas[address];
         self.histories.contains(replica.server.info.replid.as_ref())
             && replica.synced_ms >= replica.server.new_run_ms
     }
 
-    /// Returns whether the master is a Balas server that has been a replica since its start.
+    /// Returns whether the configured master is a Balas server that has been a replica ever since it started.
     fn has_started_as_replica(&self) -> bool {
         let server = &self.server;
         server.role == Some(Role::Replica)
@@ -232,8 +237,8 @@ impl Master {
         if !has_accepted {
             return newest.filter(|_| has_compared);
         }
-        // The configured master only has a copy of `followed`'s data, so a server that refuses `followed` wins
-        // regardless of offsets.
+        // The configured master only has a copy of `followed`'s data, so prefer a server that refuses to sync from
+        // `followed`, regardless of offsets.
         let refuses =
             |replica: &Replica| replica.server.info.master_lost_data && replica.follows(cx, address);
         let will_compare = |(other, replica): (&Address, &Replica)| {
@@ -248,9 +253,9 @@ impl Master {
         self.longest_copy(cx, refuses).or(longer).or(Some(address)).filter(|_| has_compared && !is_open)
     }
 
-    /// If the configured master started as a replica and has accepted the data of a restarted, unconfirmed master,
-    /// returns that source's address. Promoting the source would end all comparisons, so any other masters must compare
-    /// their data with the source first.
+    /// Returns the address of the configured master's replication source, if the configured master started as a replica
+    /// and has accepted data from a restarted, unconfirmed master. Any other masters must compare their data with the
+    /// source before it is promoted, because promotion ends all comparisons.
     pub(super) fn restarted_source(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (address, source) = self.followed_by(cx, &self.server)?;
         let is_restarted = source.is_ready() && source.role == Some(Role::Master) && source.is_unconfirmed();
@@ -259,7 +264,7 @@ impl Master {
             .then_some(address)
     }
 
-    /// Returns the server that `server` replicates from, if this Sentinel lists that one as a replica.
+    /// Returns the replication source of `server`, if this Sentinel lists that source as a replica.
     pub(super) fn followed_by(&self, cx: &Cx<'_>, server: &Server) -> Option<(&Address, &Server)> {
         let followed = server.info.master.as_ref().filter(|_| server.role == Some(Role::Replica))?;
         let (address, replica) =
@@ -267,8 +272,8 @@ impl Master {
         Some((address, &replica.server))
     }
 
-    /// Returns whether the group is starting after a planned shutdown, during which the master may have been elected.
-    /// Its last writes then exist only in its own files.
+    /// Returns whether a failover should wait for the master to start after a planned shutdown of the whole group. The
+    /// master may have been promoted during that shutdown, in which case its last writes exist only in its own files.
     ///
     /// This stays true until a replica has synced, because a master that has just started counts as down until the next
     /// tick, and must not be replaced in that time.

@@ -4,11 +4,11 @@
 //! A process that has exited may restart at any moment, so a fast failover requires all of these:
 //!
 //! * the Pub/Sub connection to the master closed in a way that is [evidence of an exit](protocol::link);
-//! * after startup, or after seeing the same close, the master holds writes until Sentinels confirm its role
-//!   ([`SentinelWatch`](crate::SentinelWatch));
+//! * after startup, or after seeing that connection close in the same way, the master delays writes until Sentinels
+//!   confirm its role ([`SentinelWatch`](crate::SentinelWatch));
 //! * the replica to be promoted was in sync until the exit;
-//! * each Sentinel that votes for the leader has observed this itself, and then confirms no master for
-//!   [`VOTE_BINDS_MS`].
+//! * each Sentinel that votes for the leader has checked these conditions itself, and after voting does not confirm any
+//!   server's master role for [`VOTE_BINDS_MS`].
 
 use super::Shared;
 use super::copies::WaitReason;
@@ -24,14 +24,14 @@ use protocol::link::{EndpointsDigest, grace_period_ms};
 pub(super) const ELECTION_MS: i64 = 1000;
 /// How long after voting a Sentinel refuses to confirm a master. By then, it will have learned of any new master.
 pub(super) const VOTE_BINDS_MS: i64 = 2 * ELECTION_MS;
-/// A master that is back within this time keeps its role.
+/// A master that restarts within this time keeps its role.
 const RESTART_MS: i64 = 200;
 /// How long the replicas are polled for INFO on every tick, after the master's connection closes.
 const ALERT_MS: i64 = 5500;
-/// A replica was not in sync if it lost the master more than this long before this Sentinel did.
+/// How much earlier than this Sentinel a replica may have lost its connection to the master and still count as in sync.
 const SAME_MOMENT_MS: i64 = 500;
-/// If a replica lost the master more than this long after this Sentinel did, the master was still alive and may accept
-/// writes again.
+/// How much later than this Sentinel a replica may have lost its connection to the master. A longer gap means that the
+/// master was still alive and may accept writes again.
 const LATER_MS: i64 = FOLLOWS_MS / 2;
 
 /// The reason for a fast failover.
@@ -116,7 +116,8 @@ impl Master {
         let run = self.run.as_ref()?;
         let lost_ms = self.server.link.ended_ms().filter(|at_ms| cx.steady_ms - at_ms >= RESTART_MS)?;
         let address = self.best_replica(cx, |replica| self.was_in_sync(cx, run, lost_ms, replica))?;
-        // The configured replica priorities take precedence over a fast failover.
+        // Respect replica priorities: skip the fast failover if a regular one would promote a replica with a better
+        // priority.
         let preferred = self.best_replica(cx, |replica| self.has_synchronized(cx, replica))?;
         (self.replicas[address].priority <= self.replicas[preferred].priority)
             .then_some((FastFailoverReason::Crashed, address))
@@ -134,8 +135,8 @@ impl Master {
             && replica.offset >= run.offset
     }
 
-    /// Returns whether the election that this Sentinel voted in may have produced a new master that it does not know
-    /// about.
+    /// Returns whether the election in which this Sentinel voted may have produced a new master that this Sentinel has
+    /// not learned of yet.
     fn may_have_successor(&self, now_ms: i64, voted_ms: i64) -> bool {
         let may_be_promoted = |replica: &Replica| {
             let server = &replica.server;

@@ -1,7 +1,7 @@
 //! How Sentinels agree that a master is down, and which of them performs the failover.
 //!
 //! `quorum` Sentinels must agree that the master is down. The failover also needs the votes of a majority of all known
-//! Sentinels. Each Sentinel has one vote per epoch and master, and saves it before it sends it.
+//! Sentinels. Each Sentinel has one vote per epoch and master, and persists that vote before sending it.
 
 use super::early::VOTE_BINDS_MS;
 use super::event::{Cx, LogLevel};
@@ -22,9 +22,10 @@ pub(super) const MAX_RETRY_DELAY_MS: i64 = 200;
 const PRECEDENCE_MS: i64 = 300;
 
 impl Master {
-    /// Updates ODOWN.
+    /// Updates the master's objectively down (ODOWN) state.
     pub(super) fn check_objectively_down(&mut self, cx: &mut Cx<'_>) {
-        // In a fast failover, only Sentinels that agree can vote, so ODOWN needs enough of them to win the election.
+        // In a fast failover (before `down-after-milliseconds`), only votes from Sentinels that consider the master
+        // down count. ODOWN therefore requires enough such Sentinels to win the election.
         let quorum = if self.is_overdue { self.profile.options.quorum } else { self.votes_needed() };
         let agree = 1 + self.sentinels.values().filter(|watcher| watcher.says_down).count();
         let is_down = self.server.down.is_down && agree >= quorum;
@@ -67,7 +68,7 @@ impl Master {
         }
     }
 
-    /// Votes for a candidate, unless this Sentinel has already voted in this epoch or knows a greater one.
+    /// Votes for a candidate, unless this Sentinel has already voted in this epoch or has seen a later epoch.
     pub(super) fn vote_for(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, epoch: Epoch, candidate: &str) {
         shared.adopt_epoch(cx, &self.profile, epoch);
         if self.vote.epoch >= epoch || shared.current_epoch > epoch {
@@ -92,8 +93,8 @@ impl Master {
         }
     }
 
-    /// Returns the Sentinel with enough votes in this epoch. Gives the vote of this Sentinel to the candidate with the
-    /// most votes, or to itself if there is none.
+    /// Returns the winner of this epoch's election, if any. If this Sentinel has not voted yet, it first votes for the
+    /// leading candidate, or for itself if there is none.
     pub(super) fn find_leader(
         &mut self,
         cx: &mut Cx<'_>,
@@ -116,13 +117,13 @@ impl Master {
         most(&votes).filter(|(_, count)| *count >= self.votes_needed()).map(|(id, _)| id)
     }
 
-    /// A leader needs the votes of a majority of all known Sentinels, and of at least `quorum`.
+    /// Returns the number of votes that a leader needs: a majority of all known Sentinels, and at least `quorum`.
     pub(super) fn votes_needed(&self) -> usize {
         let voters = self.sentinels.len() + 1;
         (voters / 2 + 1).max(self.profile.options.quorum)
     }
 
-    /// Returns whether this Sentinel has connections to enough others for an election.
+    /// Returns whether this Sentinel is connected to enough other Sentinels to win an election.
     pub(super) fn can_elect(&self, shared: &Shared) -> bool {
         1 + self.connected_sentinels(shared).count() >= self.votes_needed()
     }
@@ -139,7 +140,7 @@ impl Master {
         usize::from(self.vote == vote) + others.count() >= self.votes_needed()
     }
 
-    /// Returns whether no candidate can win this epoch any more. Sentinels without a connection cannot vote.
+    /// Returns whether no candidate can still win this epoch, assuming that disconnected Sentinels will not vote.
     pub(super) fn is_vote_split(&self, shared: &Shared, epoch: Epoch) -> bool {
         let mut counts: BTreeMap<&SentinelId, usize> = BTreeMap::new();
         let mut missing = 0;
@@ -158,8 +159,8 @@ impl Master {
         counts.values().max().is_some_and(|most| most + missing < self.votes_needed())
     }
 
-    /// Returns the pause after an election without a winner. The candidate with the smallest ID goes first, because a random
-    /// order splits the votes again if saving a vote is slow.
+    /// Returns the delay before retrying an election that had no winner. The candidate with the smallest ID goes first,
+    /// because purely random delays would split the vote again if persisting a vote is slow.
     pub(super) fn retry_delay_ms(&self, cx: &mut Cx<'_>, shared: &Shared, epoch: Epoch) -> i64 {
         let goes_first = |(id, watcher): (&SentinelId, &PeerOpinion)| {
             *id < shared.my_id && watcher.vote.epoch == epoch && watcher.vote.leader.as_ref() == Some(id)
@@ -210,9 +211,11 @@ impl Master {
         true
     }
 
-    /// Returns whether a failover that found no suitable replica may be retried early. Replacing a master that is
-    /// merely partitioned loses its writes. In that case, a retry is allowed only if Redis Sentinels would not have
-    /// this master either: they would have kept its predecessor, or promoted an unsynced replica.
+    /// Returns whether a failover that found no suitable replica may be retried early.
+    ///
+    /// Replacing a master that is merely partitioned loses its writes. If the master may be partitioned, a retry is
+    /// therefore allowed only where Redis Sentinels would not have this server as master either, because they would
+    /// have kept its predecessor or promoted an unsynced replica.
     fn may_repeat_failover(&self, cx: &Cx<'_>) -> bool {
         let link = &self.server.link;
         let may_be_cut_off =
@@ -246,7 +249,7 @@ impl Master {
         self.profile.warn(cx, "+try-failover", EventSubject::Master);
         self.lacks_replica = false;
         if kind == FailoverKind::Coordinated {
-            // Refresh the replicas' status, so that the master is not left waiting for one that has just stopped
+            // Refresh the replicas' status, so that the master is not left waiting for a replica that has just stopped
             // responding.
             for replica in self.replicas.values_mut() {
                 replica.server.request_info(cx, self.profile.options.command("INFO"));

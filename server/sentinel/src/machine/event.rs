@@ -19,7 +19,7 @@ pub struct Cx<'a> {
     pub out: &'a mut Vec<Action>,
 }
 
-/// An outgoing connection. The machine chooses the IDs and never uses one twice.
+/// Identifies an outgoing connection. The state machine assigns the IDs and never reuses them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LinkId(pub(super) u64);
 
@@ -29,23 +29,23 @@ impl LinkId {
     }
 }
 
-/// An input of the machine. Events about closed links are ignored.
+/// An input to the state machine. Events for closed links are ignored.
 #[derive(Debug)]
 pub enum Event {
     /// Runs periodic work, which Redis does every 50 to 100 ms.
     Tick,
     /// A connection is established. `local_ip` is the address of this Sentinel.
     LinkUp { link: LinkId, local_ip: String, endpoints: EndpointsDigest },
-    /// A connection has ended, or could not be established for another reason than a refusal.
+    /// A connection has closed, or a connection attempt has failed for any reason other than being refused.
     LinkDown { link: LinkId, end: CloseKind },
     /// A connection was refused. Like `LinkDown`, except that the next attempt comes sooner.
     ConnectRefused { link: LinkId },
-    /// The reply to the oldest command on this link that has no reply yet.
+    /// The reply to the oldest pending command on this link.
     Reply { link: LinkId, reply: Reply },
     /// A message on the channel [`Hello::CHANNEL`](crate::Hello::CHANNEL) has arrived on a subscribed link, or another
     /// Sentinel has sent it with PUBLISH. In the second case, there is no link.
     Hello { link: Option<LinkId>, message: String },
-    /// [`Cx::hosts`] has an IP address for a name that had none.
+    /// A previously unresolved host name now has an IP address in [`Cx::hosts`].
     NameResolved,
 }
 
@@ -74,16 +74,16 @@ pub enum LogLevel {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkPurpose {
     Commands,
-    /// Messages on this connection are passed to the machine as [`Event::Hello`]. It must always close with a TCP
-    /// reset, even if the process is killed, because a graceful close can make the master hold writes.
+    /// The Pub/Sub connection, whose messages are passed to the machine as [`Event::Hello`]. It must always close with
+    /// a TCP reset, even if the process is killed, because a graceful close can make the master pause writes.
     Subscription,
 }
 
 /// A task for the caller, who must carry out the actions in the given order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Write [`Machine::conf`](super::Machine::conf) to sentinel.conf and sync it, before the actions that follow and
-    /// before the reply to the current command. If a call returns this, it is its first action.
+    /// Write [`Machine::conf`](super::Machine::conf) to sentinel.conf and fsync it before running later actions or
+    /// replying to the current command. If present, this is always the first action of a call.
     SaveConfig,
     /// Connect to an instance. Answer with [`Event::LinkUp`], [`Event::LinkDown`] or [`Event::ConnectRefused`].
     Connect {

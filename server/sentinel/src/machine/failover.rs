@@ -1,4 +1,5 @@
-//! The failover of one master, performed by the Sentinel that was elected for it.
+//! The failover of one master, performed by the elected leader Sentinel. A *handover* is a coordinated failover, in
+//! which the running master transfers its role to a replica with the FAILOVER command.
 //!
 //! ```text
 //!   WaitStart ──majority of votes──▶ SelectReplica ──▶ SendReplicaofNoOne ──command sent──▶ WaitPromotion
@@ -25,12 +26,12 @@ use crate::settings::Epoch;
 
 /// How long replica selection waits for every replica's INFO, and for a suitable replica to appear.
 const SELECTION_MS: i64 = 1000;
-/// How long a handover waits for the best replica's INFO, before choosing one that has responded.
+/// How long a handover waits for the best replica's INFO, before falling back to a replica that has responded.
 const ANSWER_MS: i64 = 200;
-/// How long a master may wait for the replica to which it hands over its role. Meanwhile, writes are paused.
+/// How long a master may wait for the target replica to catch up during a handover. Writes are paused meanwhile.
 const HANDOVER_MS: i64 = 10_000;
 
-/// The name of a command with its subcommand, before any `rename-command`, and its arguments.
+/// A command as `(name, arguments)`. The name includes any subcommand, and `rename-command` has not been applied to it.
 type Command<'a> = (&'static str, &'a [&'a str]);
 
 const REWRITE: Command<'_> = ("CONFIG REWRITE", &[]);
@@ -47,7 +48,7 @@ pub(super) enum Stage {
 }
 
 impl Stage {
-    /// Returns the name in the reply to SENTINEL MASTER.
+    /// Returns the stage's name as reported by SENTINEL MASTER.
     pub(super) fn name(&self) -> &'static str {
         match self {
             Stage::WaitStart => "wait_start",
@@ -77,7 +78,7 @@ pub(super) struct Failover {
     pub stage: Stage,
     pub stage_since_ms: i64,
     started_ms: i64,
-    /// The epoch of the election, and then of the new configuration.
+    /// The election epoch, which becomes the config epoch after the promotion.
     pub epoch: Epoch,
     pub kind: FailoverKind,
 }
@@ -107,7 +108,7 @@ impl Failover {
 }
 
 impl Master {
-    /// Performs the steps of a failover that are possible now.
+    /// Advances the failover through as many stages as possible without waiting.
     pub(super) fn advance_failover(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
         while let Some(failover) = &self.failover {
             let before = failover.stage.clone();
@@ -134,8 +135,8 @@ impl Master {
     fn abort_failover(&mut self, cx: &mut Cx<'_>, channel: &'static str) {
         self.profile.warn(cx, channel, EventSubject::Master);
         if self.is_coordinated() && channel != "-failover-abort-not-elected" {
-            // The master is still serving. If it fails later, that failover must not wait for twice the
-            // `failover-timeout`.
+            // Clear the retry delay of twice `failover-timeout`. The master is still serving, and the aborted handover
+            // must not delay a failover if the master fails later.
             self.failover_started_ms = None;
         }
         self.failover = None;
@@ -282,7 +283,8 @@ impl Master {
                 format!("No replica has newer data than {}, so it becomes a master again", self.profile.name);
             cx.out.push(Action::Log { level: LogLevel::Warning, text });
             self.server.send_replicaof(cx, &self.profile, None);
-            // Until its INFO shows the new role, it must not count as down, or another failover begins.
+            // Restart the wrong-role timer. If the server were marked down before its INFO shows the new role, another
+            // failover would begin.
             self.server.role_since_ms = cx.steady_ms;
             self.next_election_ms = Some(cx.steady_ms + MAX_RETRY_DELAY_MS);
             self.server.request_info(cx, self.profile.options.command("INFO"));
@@ -324,7 +326,7 @@ impl Master {
     pub(super) fn failover_refused(&mut self, cx: &mut Cx<'_>) {
         let unpause = [self.profile.options.command("CLIENT"), "UNPAUSE"];
         self.server.link.send(cx, ExpectedReply::Logged("CLIENT UNPAUSE"), &unpause);
-        // An earlier leader's command may have promoted the replica already.
+        // Abort only if there is no new master: an earlier leader's command may already have promoted the replica.
         if self.is_coordinated() && self.failover.as_ref().and_then(Failover::new_master).is_none() {
             self.abort_failover(cx, "-failover-abort-master-timeout");
             if self.server.is_leaving() {
@@ -337,7 +339,7 @@ impl Master {
         let Some(failover) = &self.failover else { return };
         let options = &self.profile.options;
         let timeout_ms = match failover.kind {
-            // The master has stopped waiting for the replica by now.
+            // Wait slightly longer than the master's own handover timeout, so that the master gives up first.
             FailoverKind::Coordinated => HANDOVER_MS + 1000,
             // Use a shorter timeout, because the master may have restarted, and pauses writes until the failover ends.
             FailoverKind::Early => {
@@ -453,16 +455,17 @@ impl Master {
 }
 
 impl Server {
-    /// Makes the server a replica of `master`, or a master if there is none. Also stores this in its configuration file,
-    /// and disconnects its clients, so that they ask a Sentinel for the master. The next INFO shows the result.
+    /// Makes the server a replica of `master`, or promotes it if `master` is `None`. Also rewrites its configuration
+    /// file, and disconnects its clients so that they ask a Sentinel for the current master. The next INFO shows the
+    /// result.
     pub(super) fn send_replicaof(
         &mut self,
         cx: &mut Cx<'_>,
         profile: &MasterProfile,
         master: Option<&Address>,
     ) -> bool {
-        // A cluster node would refuse SLAVEOF, but still disconnect its clients on each attempt. Its role is set by its
-        // cluster.
+        // Skip cluster nodes, whose role is set by their cluster. They would refuse SLAVEOF, but still disconnect their
+        // clients on each attempt.
         if self.info.is_cluster_node {
             return true;
         }
@@ -492,7 +495,7 @@ impl Server {
         self.send_transaction(cx, profile, &commands, ExpectedReply::Handover)
     }
 
-    /// Stores the new role of a server after a handover, and disconnects its clients.
+    /// Completes a handover on this server: persists its new role, disconnects its clients, and lifts the write pause.
     fn end_handover(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile) {
         let commands = [REWRITE, KILL_NORMAL, KILL_PUBSUB, ("CLIENT UNPAUSE", &[])];
         self.send_transaction(
@@ -503,7 +506,8 @@ impl Server {
         );
     }
 
-    /// Sends commands in MULTI and EXEC. Returns false if there is no connection. `expected` is for the reply to EXEC.
+    /// Sends commands in a MULTI/EXEC transaction. Returns false if there is no connection. `expected` determines how
+    /// the reply to EXEC is handled.
     fn send_transaction(
         &mut self,
         cx: &mut Cx<'_>,

@@ -7,13 +7,13 @@ use crate::settings::GlobalOptions;
 /// The points at which the process crashes, set by SENTINEL SIMULATE-FAILURE.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct SimulatedFailures {
-    /// After this Sentinel was elected to perform a failover.
+    /// Crash after this Sentinel is elected failover leader.
     pub after_election: bool,
-    /// After it has promoted a replica.
+    /// Crash after this Sentinel has promoted a replica.
     pub after_promotion: bool,
 }
 
-/// `resolve-hostnames` cannot be switched off, because a master has a name and no IP address.
+/// The error returned when `resolve-hostnames` cannot be disabled because a master's host name is unresolved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UnresolvedMaster;
 
@@ -22,7 +22,7 @@ impl Machine {
         &self.shared.options
     }
 
-    /// SENTINEL CONFIG SET. Connections to other Sentinels are opened again if the user or the password has changed.
+    /// SENTINEL CONFIG SET. Reconnects to the other Sentinels if the username or password has changed.
     pub fn set_options(&mut self, cx: &mut Cx<'_>, options: GlobalOptions) -> Result<(), UnresolvedMaster> {
         let start = cx.out.len();
         if !options.resolve_hostnames && !self.replace_names(cx) {

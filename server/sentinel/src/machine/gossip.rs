@@ -1,4 +1,4 @@
-//! Hello messages: they introduce other Sentinels, and announce greater epochs and new masters.
+//! Processes hello messages, from which this Sentinel learns of other Sentinels, newer epochs and new masters.
 
 use super::event::{Action, Cx, LogLevel};
 use super::instance::{Master, PeerOpinion, Replica, Server};
@@ -9,8 +9,8 @@ use crate::address::Address;
 use crate::hello::Hello;
 use crate::info::Role;
 
-/// The maximum number of other Sentinels per master. Any client that can publish on the master could announce fake
-/// ones.
+/// The maximum number of other Sentinels per master. A limit is needed because any client that can publish on the
+/// master could announce fake Sentinels.
 const MAX_SENTINELS: usize = 100;
 /// A peer with the same address as this Sentinel is considered gone after missing this many hello messages.
 const SILENT_HELLOS: i64 = 3;
@@ -49,7 +49,7 @@ impl Machine {
             if !cx.hosts.are_same(&hello.master, master.current_address()) {
                 let sender = EventSubject::Sentinel(&hello.id, &hello.sentinel);
                 master.profile.warn(cx, "+config-update-from", sender);
-                // The replica may be known by another name.
+                // The new master may already be known under another name. If so, keep using that name.
                 let known = master.replicas.keys().find(|known| cx.hosts.are_same(known, &hello.master));
                 let known = known
                     .or(Some(&master.profile.address).filter(|old| cx.hosts.are_same(old, &hello.master)));
@@ -62,7 +62,7 @@ impl Machine {
         }
     }
 
-    /// Keeps a hello message until its names are resolved.
+    /// Queues a hello message until its host names are resolved.
     fn postpone(&mut self, hello: &Hello) {
         let waiting = &mut self.shared.unresolved_hellos;
         waiting.retain(|other| other.id != hello.id || other.master_name != hello.master_name);
@@ -148,7 +148,7 @@ impl Machine {
         self.forget_unused_peers(cx);
     }
 
-    /// Closes the connections to Sentinels that monitor none of the masters.
+    /// Disconnects from and forgets the Sentinels that share no monitored master with this Sentinel.
     pub(super) fn forget_unused_peers(&mut self, cx: &mut Cx<'_>) {
         let masters = &self.masters;
         self.shared.peers.retain(|id, peer| {
@@ -169,7 +169,8 @@ impl Master {
     pub(super) fn switch_to(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, new: Address) -> Address {
         let monitored = self.profile.address.clone();
         let old = self.current_address().clone();
-        // The failover leader has already announced the switch, right after the promotion.
+        // The addresses are equal if this Sentinel led the failover, in which case it announced the switch right after
+        // the promotion.
         if old != new {
             self.profile.announce_switch(cx, &old, &new);
         }
@@ -197,7 +198,7 @@ impl Master {
         old
     }
 
-    /// Forgets the replicas and everything that was observed, but not the other Sentinels.
+    /// Clears this master's replicas and observed state, but keeps the list of other Sentinels.
     pub(super) fn reset(&mut self, cx: &mut Cx<'_>) {
         self.server.link.close(cx);
         for replica in self.replicas.values_mut() {

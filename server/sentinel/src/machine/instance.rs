@@ -1,4 +1,4 @@
-//! What a Sentinel knows about masters, replicas and other Sentinels.
+//! The state that a Sentinel keeps for masters, replicas and other Sentinels.
 
 use super::early::{FastFailoverReason, MasterPosition};
 use super::event::{Cx, LogLevel};
@@ -41,7 +41,7 @@ pub(super) struct Server {
     /// When the server's current process was first seen, or was last seen loading its data.
     pub new_run_ms: Option<i64>,
     pub info_ms: Option<i64>,
-    /// The last INFO reply. Its watch state is also updated from replies to notices.
+    /// The last INFO reply. Its `watch_state` field is also updated when the server replies to a `Notice`.
     pub info: Info,
     pub info_text: Option<String>,
     pub info_requested_ms: Option<i64>,
@@ -50,7 +50,7 @@ pub(super) struct Server {
     /// The last notice (a message that tells a Balas server its role) sent on the current connection, and when it was
     /// sent.
     pub notice: Option<(Notice, i64)>,
-    /// INFO has arrived on the current connection.
+    /// Whether an INFO reply has arrived on the current connection.
     pub has_info_of_link: bool,
     /// SDOWN: this Sentinel considers the server down.
     pub down: DownState,
@@ -132,7 +132,7 @@ impl Server {
     }
 }
 
-/// The progress of a replica towards the new master in a failover.
+/// A replica's progress in switching to the new master during a failover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reconfiguration {
     NotStarted,
@@ -150,9 +150,9 @@ pub(super) struct Replica {
     pub server: Server,
     pub priority: i64,
     pub offset: u64,
-    /// Whether SENTINEL REPLICAS lists it.
+    /// Whether SENTINEL REPLICAS lists this replica.
     pub announced: bool,
-    /// The master that the replica reports, and since when.
+    /// The master address in the replica's INFO. `reported_master_since_ms` is when it last changed.
     pub reported_master: Option<Address>,
     pub reported_master_since_ms: i64,
     pub master_link_up: bool,
@@ -202,7 +202,7 @@ pub(super) struct Vote {
     pub leader: Option<SentinelId>,
 }
 
-/// What another Sentinel says about a master.
+/// Another Sentinel's view of a master, including its latest vote.
 #[derive(Debug)]
 pub(super) struct PeerOpinion {
     pub down: DownState,
@@ -240,7 +240,7 @@ impl PeerOpinion {
 pub(super) struct Master {
     pub profile: MasterProfile,
     pub config_epoch: Epoch,
-    /// This Sentinel started from a file that it saved itself, so it remembers earlier failovers.
+    /// Whether the state was loaded from a sentinel.conf that this Sentinel saved, and so reflects earlier failovers.
     pub has_saved_state: bool,
     /// The last vote of this Sentinel.
     pub vote: Vote,
@@ -255,12 +255,14 @@ pub(super) struct Master {
     pub allows_fast_failover: bool,
     pub histories: RecentReplIds,
     pub early_reason: Option<FastFailoverReason>,
-    /// The master is down according to Redis' rules. Until then, only a fast failover is allowed.
+    /// Whether the master is down by the standard Redis rules, such as `down-after-milliseconds`. While this is false,
+    /// a failed master can be replaced only by a fast failover.
     pub is_overdue: bool,
     pub replicas: BTreeMap<Address, Replica>,
     /// The peak number of responsive replicas, excluding those that went down while the master was serving.
     pub most_replicas: usize,
-    /// When an operator appointed this master. The other servers are then reconfigured without the usual delays.
+    /// When an operator chose this master with SENTINEL FAILOVER … TO. The other servers are then reconfigured without
+    /// the usual delays.
     pub appointed_ms: Option<i64>,
     /// The failover is waiting for the master to start, and this has been logged.
     pub awaits_start: bool,
@@ -269,11 +271,11 @@ pub(super) struct Master {
     pub is_full: bool,
     pub failover: Option<Failover>,
     pub failovers: super::Failovers,
-    /// When the last failover began, here or at the Sentinel for which this one has voted.
+    /// When the last failover was started, either by this Sentinel or by a candidate that it voted for.
     pub failover_started_ms: Option<i64>,
-    /// When the next election may begin, after one without a winner.
+    /// The earliest time at which this Sentinel may start another election, for example after a split vote.
     pub next_election_ms: Option<i64>,
-    /// The last failover has ended because no replica was suitable.
+    /// Whether the last failover was aborted for lack of a suitable replica.
     pub lacks_replica: bool,
     /// The value of `failover_started_ms` for which "Next failover delay" was last logged.
     pub delay_logged_for_ms: Option<i64>,

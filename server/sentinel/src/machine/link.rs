@@ -1,4 +1,4 @@
-//! The connections to one instance, and when it last answered.
+//! Manages the connections to one instance and tracks its responsiveness.
 
 use super::event::{Action, Cx, LinkId, LinkPurpose};
 use super::refusals::ErrorReplyLog;
@@ -8,17 +8,17 @@ use std::collections::VecDeque;
 
 /// The minimum interval between connection attempts, as in Redis.
 pub(super) const RECONNECT_MS: i64 = 1000;
-/// The retry interval during the first [`QUICK_ATTEMPTS_MS`] after a refused connection. It is short because a
-/// restarted master either waits for its Sentinels, or accepts writes that will be lost.
+/// The retry interval during the first [`QUICK_ATTEMPTS_MS`] after a refused connection. It is short because, until the
+/// Sentinels reconnect, a restarted master either blocks writes or accepts writes that will be lost.
 const RECONNECT_AFTER_REFUSAL_MS: i64 = 50;
 const QUICK_ATTEMPTS_MS: i64 = 30_000;
 /// The number of outstanding replies at which periodic commands are suspended.
 const MAX_PENDING: usize = 100;
 
-/// What the machine does with a reply.
+/// Identifies the command that a pending reply belongs to, and thus how the reply is handled.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum ExpectedReply {
-    /// The reply to the command with this name, which is only logged if it is an error.
+    /// The reply to the named command. An error is logged; any other reply is ignored.
     Logged(&'static str),
     /// The reply to SUBSCRIBE. After an error, the connection is useless.
     Subscribed,
@@ -26,7 +26,7 @@ pub(super) enum ExpectedReply {
     Info,
     /// The reply to a [`Notice`](crate::Notice).
     WatchState,
-    /// The reply to the transaction with FAILOVER.
+    /// The reply to the EXEC of the transaction that contains FAILOVER.
     Handover,
     /// The reply to FAILOVER ABORT. An error is normal, because the master has usually given up by itself.
     Abort,
@@ -80,10 +80,11 @@ pub(super) struct Link {
     pinged_ms: Option<i64>,
     /// When the last reply to PING arrived, valid or not.
     ponged_ms: i64,
-    /// When the last established connection for commands ended.
+    /// When an established command connection was last lost.
     pub lost_ms: Option<i64>,
-    /// When the Pub/Sub connection's close showed that the process had exited. Cleared if the server responds again.
-    /// This connection is used because it never has unread data, which would turn a killed process's FIN into a reset.
+    /// When the Pub/Sub connection closed in a way that indicates that the server process exited. Cleared if the server
+    /// responds again. The Pub/Sub connection is used because the server never has unread data on it; with unread data,
+    /// a killed process's socket would send RST instead of FIN.
     pub evidence_ms: Option<i64>,
     /// When a connection was first refused since the last successful one.
     refused_ms: Option<i64>,
@@ -115,12 +116,12 @@ impl Link {
         is_up(&self.commands) && (!self.subscribes || is_up(&self.subscription))
     }
 
-    /// Returns for how long the instance has not answered.
+    /// Returns how long the instance has been unresponsive.
     pub(super) fn silence_ms(&self, now_ms: i64) -> i64 {
         match self.unanswered_since_ms {
             Some(since_ms) => now_ms - since_ms,
-            // Count from the process exit, if one was seen. Counting from the last PING reply would give a restarting
-            // server up to a second less.
+            // Measure from the process exit, if one was seen. Measuring from the last PING reply would leave the server
+            // up to a second less to restart.
             None if !self.is_connected() => {
                 now_ms - self.available_ms.max(self.evidence_ms.unwrap_or(i64::MIN))
             }
@@ -250,7 +251,7 @@ impl Link {
         true
     }
 
-    /// Sends the first commands on a subscription. The last one is SUBSCRIBE.
+    /// Sends the setup commands on the Pub/Sub connection. The last command must be SUBSCRIBE.
     pub(super) fn subscribe(&mut self, cx: &mut Cx<'_>, commands: Vec<Vec<String>>) {
         let Some(connection) = &mut self.subscription else { return };
         connection.expected.extend(vec![GREETING; commands.len() - 1]);
@@ -295,7 +296,7 @@ impl Link {
         }
     }
 
-    /// Processes a reply to PING. `valid` means that the instance works.
+    /// Processes a reply to PING. `valid` is true if the reply shows that the instance is available.
     pub(super) fn pong(&mut self, now_ms: i64, valid: bool) {
         self.ponged_ms = now_ms;
         if valid {
@@ -304,7 +305,7 @@ impl Link {
         }
     }
 
-    /// Returns the number of commands without a reply.
+    /// Returns the number of commands awaiting a reply.
     pub(super) fn pending(&self) -> usize {
         self.commands.as_ref().map_or(0, |connection| connection.expected.len())
     }

@@ -66,7 +66,7 @@ pub struct Machine {
     shared: Shared,
 }
 
-/// The state that does not belong to one master.
+/// Sentinel-wide state, shared by all monitored masters.
 struct Shared {
     my_id: SentinelId,
     /// The port on which this Sentinel listens.
@@ -78,7 +78,7 @@ struct Shared {
     /// The other Sentinels. Each has one connection, shared by all masters that it monitors.
     peers: BTreeMap<SentinelId, Peer>,
     links: LinkTable,
-    /// Hello messages that wait for the lookup of a name.
+    /// Hello messages waiting for a host name to be resolved.
     unresolved_hellos: Vec<Hello>,
     tilt: Tilt,
     simulated: SimulatedFailures,
@@ -170,7 +170,8 @@ impl Machine {
             histories: Default::default(),
             early_reason: None,
             is_overdue: false,
-            // Assume that a vote without a known result was cast just before the restart.
+            // If the saved vote has no known outcome, its election may still be running, so treat the vote as just
+            // cast.
             voted_ms: (conf.leader_epoch > conf.config_epoch).then_some(now_ms),
             replicas: conf.replicas.into_iter().map(|address| (address, Replica::new(now_ms))).collect(),
             sentinels: conf.sentinels.into_keys().map(|id| (id, PeerOpinion::new(now_ms))).collect(),
@@ -226,7 +227,8 @@ impl Machine {
         self.shared.links.owners.remove(&link);
     }
 
-    /// Puts the save before the other actions of this call, which begin at `start`.
+    /// Finishes a call whose actions begin at `cx.out[start]`. Forgets closed links, and inserts `SaveConfig` as the
+    /// call's first action if the state must be saved.
     fn finish_call(&mut self, cx: &mut Cx<'_>, start: usize) {
         for action in &cx.out[start..] {
             if let Action::Close { link } = action {

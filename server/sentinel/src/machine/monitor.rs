@@ -1,4 +1,4 @@
-//! The periodic work: connections, PING, INFO, hello messages, and whether instances are down.
+//! Periodic work: reconnecting, sending PING, INFO and hello messages, and detecting instances that are down.
 
 use super::copies::WaitReason;
 use super::early::VOTE_BINDS_MS;
@@ -18,9 +18,11 @@ use std::collections::BTreeSet;
 
 /// How often INFO is requested while the reply matters for a failover.
 const URGENT_INFO_MS: i64 = 1000;
-/// How often INFO is requested while client writes are waiting on the result. This applies to a replica being promoted,
-/// a server awaiting confirmation of its role, and the replicas of a master that has just exited or started, or may be
-/// replaced.
+/// How often INFO is requested while client writes are waiting on the result. This applies to:
+///
+/// * a replica that is being promoted;
+/// * a server awaiting confirmation of its role;
+/// * the replicas of a master that has just exited, has just started, or may be about to be replaced.
 const QUICK_INFO_MS: i64 = 50;
 
 impl Machine {
@@ -85,8 +87,8 @@ impl Machine {
         }
     }
 
-    /// Requests INFO from the master that owns `link`, and from any replica that is taking over. A published state
-    /// change is only a hint, because any client can publish.
+    /// Requests INFO from the master that owns `link`, and from any replica that is being promoted. Called when a state
+    /// change is published on the hello channel. The message itself is not trusted, because any client can publish.
     pub(super) fn refresh_master(&mut self, cx: &mut Cx<'_>, link: LinkId) {
         let Some(LinkOwner::Master(name)) = self.shared.links.owners.get(&link) else { return };
         let Some(Master { server, replicas, failover, profile, .. }) = self.masters.get_mut(name) else {
@@ -146,7 +148,7 @@ impl Shared {
 }
 
 impl Master {
-    /// Connects to the master, its replicas and the other Sentinels, and sends them what is due.
+    /// Connects to the master, its replicas and the other Sentinels, and sends any periodic commands that are due.
     pub(super) fn contact_instances(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
         let is_selecting =
             self.failover.as_ref().is_some_and(|failover| failover.stage == Stage::SelectReplica);
@@ -201,7 +203,7 @@ impl Master {
         }
     }
 
-    /// Tells the Balas servers their roles.
+    /// Sends each Balas server a notice, which tells the server its role according to this Sentinel.
     fn send_notices(&mut self, cx: &mut Cx<'_>, shared: &Shared) {
         if self.server.is_current() {
             self.server.link.evidence_ms = None;
@@ -209,8 +211,8 @@ impl Master {
         let can_promote = self.replicas.values().any(|replica| replica.priority != 0);
         let answering = self.replicas.values().filter(|replica| replica.server.is_current());
         let processes: BTreeSet<_> = answering.map(|replica| &replica.server.run_id).collect();
-        // A replica that went down while the master was serving may have been decommissioned, so a restart must not
-        // wait for it.
+        // Do not count replicas that went down while the master was serving. They may have been decommissioned, so the
+        // master must not wait for them after a restart.
         let is_serving =
             self.server.is_current() && !self.server.is_unconfirmed() && !self.server.info.is_loading;
         let counted = self.replicas.values().filter(|replica| !is_serving || !replica.server.down.is_down);
@@ -279,7 +281,7 @@ impl Master {
         }
     }
 
-    /// Starts and continues the failover of this master.
+    /// Closes unresponsive connections, starts or advances this master's failover, and polls the other Sentinels.
     fn act(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
         self.close_silent_links(cx, shared);
         self.decide(cx, shared);
@@ -321,7 +323,7 @@ impl Server {
         }
         let options = &profile.options;
         let is_waiting = self.is_unconfirmed() && self.info.role == Some(Role::Master);
-        // Back off, because the wait for an offline server can be long.
+        // Poll an unconfirmed master less often over time, because it may be waiting for a server that stays offline.
         let waited_ms = self.new_run_ms.map_or(0, |at_ms| cx.steady_ms - at_ms);
         let info_ms =
             if is_waiting { (waited_ms / 10).clamp(QUICK_INFO_MS, URGENT_INFO_MS / 2) } else { info_ms };
@@ -334,14 +336,14 @@ impl Server {
         self.link.ping_if_due(cx, options.command("PING"), options.down_after_ms, is_published);
     }
 
-    /// Asks for INFO on a new connection, because another process may have accepted it.
+    /// Requests INFO on a new connection, because the server may have restarted since the previous connection.
     fn connected(&mut self, cx: &mut Cx<'_>, info: &str) {
         self.has_info_of_link = false;
         self.notice = None;
         self.request_info(cx, info);
     }
 
-    /// Sends a notice to a Balas server, if it has changed or `period_ms` has passed since the last one.
+    /// Sends a notice to a Balas server, unless the same notice was last sent less than `period_ms` ago.
     fn send_notice(&mut self, cx: &mut Cx<'_>, publish: &str, notice: &Notice, period_ms: i64) {
         let is_ready = self.is_current() && self.info.watch_state.is_some() && !self.info.is_loading;
         let period_ms = if self.is_unconfirmed() { period_ms.min(URGENT_INFO_MS) } else { period_ms };
@@ -379,8 +381,8 @@ impl Server {
     }
 }
 
-/// The content of the hello messages about a master. Their text is different on each connection if `announce-ip` is not
-/// set, because it contains the local address.
+/// The fields of the hello messages for one master. The text is built per connection, because it contains the
+/// connection's local address unless `announce-ip` is set.
 struct HelloTemplate<'a> {
     ip: Option<&'a str>,
     port: u16,

@@ -9,7 +9,8 @@ use crate::address::Address;
 use crate::settings::MasterConf;
 
 impl Shared {
-    /// Returns whether the IP address of a host is known. If not, asks for a lookup where that is allowed.
+    /// Returns whether a host's IP address is known. For a host name, also requests a lookup if `resolve-hostnames` is
+    /// enabled.
     pub(super) fn knows_host(&self, cx: &mut Cx<'_>, address: &Address) -> bool {
         if !address.has_name() {
             return true;

@@ -1,4 +1,4 @@
-//! The SENTINEL subcommands that change something or vote.
+//! The SENTINEL subcommands that modify state or cast a vote.
 
 use super::Machine;
 use super::event::{Action, Cx, LogLevel};
@@ -36,7 +36,7 @@ impl std::error::Error for CommandError {}
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MasterDownReply {
     pub is_down: bool,
-    /// The Sentinel for which this one has voted, and the epoch of the vote. `None` is sent as `*` and 0.
+    /// The candidate that this Sentinel voted for, and the epoch of the vote. `None` is sent as `*` and 0.
     pub vote: Option<(SentinelId, Epoch)>,
 }
 
@@ -102,8 +102,8 @@ impl Machine {
             master.replicas.keys().chain([&master.profile.address]).find(is_same).unwrap_or(address).clone();
         let text = format!("Executing user requested FAILOVER of '{name}' to {new}");
         cx.out.push(Action::Log { level: LogLevel::Notice, text });
-        // Offline Sentinels may have greater epochs than this one knows of. The Unix time exceeds them all, including
-        // any from an earlier SENTINEL FAILOVER … TO.
+        // Use at least the Unix time as the epoch. Offline Sentinels may have higher epochs than this Sentinel has
+        // seen, but the current time exceeds them all, including any from an earlier SENTINEL FAILOVER … TO.
         let epoch = self.shared.current_epoch.saturating_add(1).max(cx.unix_ms.try_into().unwrap_or(0));
         self.shared.adopt_epoch(cx, &master.profile, epoch);
         master.config_epoch = self.shared.current_epoch;
@@ -117,8 +117,8 @@ impl Machine {
         Ok(())
     }
 
-    /// SENTINEL RESET: forgets the replicas and the other Sentinels of all masters whose names match the pattern. Returns
-    /// the number of these masters.
+    /// SENTINEL RESET: forgets the replicas and other Sentinels of every master whose name matches the pattern. Returns
+    /// the number of masters that were reset.
     pub fn reset(&mut self, cx: &mut Cx<'_>, pattern: &str) -> usize {
         let start = cx.out.len();
         let mut count = 0;
@@ -179,7 +179,8 @@ impl Machine {
         self.masters.get(name).map(|master| master.config_epoch)
     }
 
-    /// Returns the epoch of the failover that this Sentinel performs or wants to perform, and whether it needs no votes.
+    /// Returns the epoch of this Sentinel's pending or running failover, and whether that failover is forced (needs no
+    /// votes).
     #[cfg(feature = "sim")]
     pub(crate) fn failover_epoch(&self, name: &str) -> Option<(Epoch, bool)> {
         let failover = self.masters.get(name)?.failover.as_ref()?;

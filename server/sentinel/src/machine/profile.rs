@@ -1,4 +1,4 @@
-//! The name, address and settings of a master, and the events about it.
+//! A master's name, address and settings, with helpers for emitting Sentinel events about that master.
 
 use super::event::{Action, Cx, LogLevel};
 use crate::address::Address;
@@ -10,7 +10,7 @@ pub(super) enum EventSubject<'a> {
     Master,
     Replica(&'a Address),
     Sentinel(&'a str, &'a Address),
-    /// The text of the event names no instance.
+    /// The event text does not start with an instance description.
     Unnamed,
 }
 
@@ -67,14 +67,14 @@ impl MasterProfile {
         self.emit(cx, LogLevel::Notice, channel, subject, "");
     }
 
-    /// Emits the event by which clients learn of a new master.
+    /// Emits `+switch-master`, which notifies clients of a new master.
     pub(super) fn announce_switch(&self, cx: &mut Cx<'_>, old: &Address, new: &Address) {
         let (from, to) = (cx.hosts.shown(&old.host), cx.hosts.shown(&new.host));
         let details = format!("{} {from} {} {to} {}", self.name, old.port, new.port);
         self.emit(cx, LogLevel::Warning, "+switch-master", EventSubject::Unnamed, &details);
     }
 
-    /// Runs the script that tells clients about a new master. `role` is `leader` or `observer`.
+    /// Runs `client-reconfig-script`, if one is configured. `role` is `leader` or `observer`.
     pub(super) fn run_reconfig_script(&self, cx: &mut Cx<'_>, role: &str, from: &Address, to: &Address) {
         let Some(path) = self.options.client_reconfig_script.clone() else { return };
         let ports = (from.port.to_string(), to.port.to_string());

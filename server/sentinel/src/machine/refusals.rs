@@ -1,13 +1,13 @@
-//! Logs error replies from instances. Otherwise, a missing permission or a renamed command would look like a timeout.
+//! Logs error replies from instances, so that a missing permission or a renamed command is not mistaken for a timeout.
 
 use super::event::{Action, Cx, LogLevel, Reply};
 use std::collections::BTreeMap;
 
 /// The minimum interval between log lines for the same error, because some commands are sent every second.
 const REPEAT_MS: i64 = 60_000;
-/// The maximum number of distinct errors logged per instance in that interval.
+/// The maximum number of distinct errors logged per instance within `REPEAT_MS`.
 const REFUSALS_MAX: usize = 32;
-/// The number of characters of a reply that the log shows.
+/// The maximum number of characters logged from an error reply.
 const REPLY_LEN_MAX: usize = 300;
 /// Error codes that only reflect a server's state. They are not logged for periodic commands, because the Sentinel
 /// already tracks these states.
@@ -18,14 +18,16 @@ const STATE_CODES: [&str; 3] = ["LOADING", "BUSY", "MASTERDOWN"];
 pub(super) struct ErrorReplyLog(BTreeMap<(&'static str, String), i64>);
 
 impl ErrorReplyLog {
-    /// Logs a reply that is an error or, for EXEC, contains one. `command` is its name before any `rename-command`.
+    /// Logs a reply that is an error or, for EXEC, contains one. `command` is the command's original name, ignoring
+    /// `rename-command`.
     pub(super) fn note(&mut self, cx: &mut Cx<'_>, instance: &str, command: &'static str, reply: &Reply) {
         let Some(error) = first_error(reply) else { return };
         let is_periodic = ["PING", "INFO", "PUBLISH"].contains(&command);
         if is_periodic && STATE_CODES.iter().any(|code| error.starts_with(code)) {
             return;
         }
-        // The reply to an unknown command quotes its name and arguments, which can be secrets.
+        // Strip the details from an unknown-command error: it echoes the command name and arguments, which may be
+        // secret.
         let error = if error.starts_with("ERR unknown command") { "ERR unknown command" } else { error };
         let error: String = error.chars().filter(|c| !c.is_control()).take(REPLY_LEN_MAX).collect();
         let text = format!("{instance} has refused {command}: {error}");

@@ -81,7 +81,7 @@ impl Machine {
         }
     }
 
-    /// Returns the name of an instance in the log.
+    /// Describes an instance for log messages.
     fn describe(&self, owner: &LinkOwner) -> String {
         match owner {
             LinkOwner::Master(name) => match self.masters.get(name) {
@@ -231,7 +231,8 @@ impl Master {
         };
         let long_enough =
             now_ms - server.role_since_ms > wrong_role_ms && server.down.was_up_for(now_ms, wrong_role_ms);
-        // A majority of the Sentinels reports a different master, and this server has not been promoted since.
+        // Skip the delay if a majority of the Sentinels has told this server that it was replaced, and it has not been
+        // promoted since.
         let is_replaced = server.info.watch_state.is_some_and(|state| state.role == RoleState::Replaced);
         let is_due = !is_promoted && (long_enough || is_replaced || is_appointed);
         if to.is_some_and(|to| is_due && server.send_replicaof(cx, &self.profile, Some(&to))) {
@@ -261,11 +262,12 @@ impl Master {
     fn has_started_with_old_master(&self, cx: &Cx<'_>, address: &Address) -> bool {
         let Some(replica) = self.replicas.get(address) else { return false };
         let followed = self.followed_by(cx, &replica.server).map(|(old, _)| &self.replicas[old]);
-        // A chained replica already receives the master's writes, so it needs no full sync.
+        // A chained replica already receives the master's writes through another replica, so it can be repointed
+        // without a full sync.
         let is_chained = replica.master_link_up
             && followed.is_some_and(|old| old.master_link_up && old.follows(cx, &self.profile.address));
-        // An orphaned replica may have the writes of a master that is gone, so it must compare its data with this
-        // master's.
+        // An orphaned replica may have writes from a former master that is now gone, so it must connect to the current
+        // master to compare data.
         let is_orphan = !replica.master_link_up
             && replica.server.info.watch_state.is_some()
             && self.server.is_unconfirmed()
@@ -276,7 +278,7 @@ impl Master {
             && (is_chained || is_orphan)
     }
 
-    /// Notes the progress of a replica that is being pointed to the new master.
+    /// Tracks a replica's progress in switching to the new master.
     fn follow_reconfiguration(&mut self, cx: &mut Cx<'_>, address: &Address) {
         let Some(new_master) = self.failover.as_ref().and_then(Failover::new_master) else { return };
         let Some(replica) = self.replicas.get_mut(address) else { return };
@@ -292,7 +294,8 @@ impl Master {
         }
     }
 
-    /// Processes the reply to SENTINEL IS-MASTER-DOWN-BY-ADDR: whether the master is down, and the vote.
+    /// Records another Sentinel's reply to SENTINEL IS-MASTER-DOWN-BY-ADDR: whether it considers the master down, and
+    /// how it voted.
     fn opinion_arrived(&mut self, cx: &mut Cx<'_>, id: &str, reply: &Reply) {
         let Reply::Array(parts) = reply else { return };
         let [Reply::Integer(down), Reply::Text(leader), Reply::Integer(epoch)] = &parts[..] else { return };

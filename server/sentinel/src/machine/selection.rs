@@ -27,9 +27,8 @@ impl RecentReplIds {
 }
 
 impl Master {
-    /// Returns the replica that should become the master, of those that are `eligible`: the one with the lowest priority
-    /// value, then the one with the most data, then the one with the smallest run ID. Replicas that are down, or whose data
-    /// is too old, are excluded.
+    /// Returns the best `eligible` replica to promote, ranked by lowest priority value, then highest replication
+    /// offset, then smallest run ID. Replicas that are down or too stale are excluded.
     pub(super) fn best_replica(&self, cx: &Cx<'_>, eligible: impl Fn(&Replica) -> bool) -> Option<&Address> {
         let now_ms = cx.steady_ms;
         let timing = cx.timing;
@@ -61,15 +60,15 @@ impl Master {
         self.profile.options.down_after_ms.saturating_mul(10)
     }
 
-    /// Returns whether a replica is a former master whose successor failed before Redis Sentinels would even have
-    /// failed over.
+    /// Returns whether a replica is a former master whose successor failed so soon that Redis Sentinels would not yet
+    /// have completed the first failover.
     fn was_replaced_early(&self, replica: &Replica) -> bool {
         let limit_ms = self.profile.options.down_after_ms.saturating_add(FAILOVER_MS);
         replica.served_ms.is_some_and(|served_ms| self.server.link.available_ms - served_ms <= limit_ms)
     }
 
-    /// Returns whether a replica has a copy of the master's data. Redis skips this check, and can promote an empty
-    /// replica, which then wipes the others.
+    /// Returns whether a replica has a copy of the master's data. Redis skips this check and can promote an empty
+    /// replica, which wipes the other servers' data when they sync from it.
     pub(super) fn has_synchronized(&self, cx: &Cx<'_>, replica: &Replica) -> bool {
         let info = &replica.server.info;
         if self.has_data_of(replica) {
@@ -78,13 +77,14 @@ impl Master {
         if self.histories.contains(info.replid.as_ref()) || self.was_replaced_early(replica) {
             return true;
         }
-        // A different ID is not conclusive: some servers change it on restart, and a newly promoted master's differs
-        // from its replicas'.
+        // Fall back to when the replica was last seen in sync. An unknown replication ID is not conclusive: some
+        // servers change their ID on restart, and a newly promoted master has a different ID from its replicas.
         if let Some(synced_ms) = replica.synced_ms {
             let lag_ms = self.server.link.available_ms - synced_ms;
             return lag_ms <= self.max_lag_ms().saturating_add(cx.timing.info_ms);
         }
-        // A Sentinel that started during the failure has no replication IDs to compare with.
+        // A Sentinel that started during the outage has no replication IDs to compare with, so it accepts a replica
+        // that appears to have data.
         self.histories.0.is_empty() && replica.served_ms.is_none() && (info.has_keys || replica.offset > 1)
     }
 }

@@ -45,8 +45,8 @@ impl fmt::Display for SetError {
 impl std::error::Error for SetError {}
 
 impl Machine {
-    /// SENTINEL SET. `words` are the options and their values. As in Redis, an error does not revert the options before it.
-    /// `is_executable` returns whether a file exists and can be run.
+    /// SENTINEL SET. `words` are the options and their values. As in Redis, options applied before an error are not
+    /// rolled back. `is_executable` returns whether a file exists and can be run.
     pub fn set(
         &mut self,
         cx: &mut Cx<'_>,

@@ -6,7 +6,7 @@ use super::{Machine, QuorumCheck, SimulatedFailures};
 use crate::settings::Epoch;
 
 pub struct Summary {
-    /// For how long the Sentinel has been in TILT mode.
+    /// How long the Sentinel has been in TILT mode, or `None` if it is not in TILT mode.
     pub tilt_ms: Option<i64>,
     pub simulated: SimulatedFailures,
     pub masters: Vec<MasterSummary>,
@@ -18,10 +18,10 @@ pub struct MasterSummary {
     pub status: &'static str,
     /// The address, as `host:port`.
     pub address: String,
-    /// The time since its last valid reply to PING.
+    /// The time since the master's last valid reply to PING.
     pub silent_ms: i64,
     pub replicas: usize,
-    /// The replicas that are announced and not down.
+    /// The number of replicas that are announced and not down.
     pub usable_replicas: usize,
     /// The number of Sentinels, including this one.
     pub sentinels: usize,
@@ -34,7 +34,7 @@ pub struct MasterSummary {
     pub failovers: Failovers,
 }
 
-/// The failovers of a master that this Sentinel has performed or heard of.
+/// Statistics for one master's failovers, whether this Sentinel led or only observed them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Failovers {
     pub count: u64,

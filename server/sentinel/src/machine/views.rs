@@ -25,7 +25,7 @@ pub struct QuorumCheck {
 }
 
 impl QuorumCheck {
-    /// Returns whether a failover is possible. Otherwise, the reply is an error.
+    /// Returns whether a failover is possible. If it is not, SENTINEL CKQUORUM replies with an error.
     pub fn is_ok(self) -> bool {
         self.has_quorum && self.has_majority
     }
@@ -88,8 +88,8 @@ impl Machine {
         self.masters.get(name).map(Master::check_quorum).ok_or(CommandError::UnknownMaster)
     }
 
-    /// Returns each instance's last INFO reply, for SENTINEL INFO-CACHE. `names` selects the masters, or all of them if
-    /// it is empty.
+    /// Returns each instance's last INFO reply, for SENTINEL INFO-CACHE. `names` selects the masters; an empty list
+    /// selects all masters.
     pub fn cached_info(&self, cx: &Cx<'_>, names: &[&str]) -> Vec<(String, Vec<CachedInfo>)> {
         let is_selected = |name: &str| names.is_empty() || names.contains(&name);
         let cached = |server: &Server| CachedInfo {
@@ -118,7 +118,7 @@ impl Machine {
     }
 }
 
-/// The last reply of an instance to INFO.
+/// An instance's most recent INFO reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CachedInfo {
     pub age_ms: i64,
@@ -132,7 +132,7 @@ struct FieldsBuilder {
 }
 
 impl FieldsBuilder {
-    /// Begins with the fields that all instances have.
+    /// Creates a builder with the fields common to all instances.
     fn new(
         cx: &Cx<'_>,
         name: &str,

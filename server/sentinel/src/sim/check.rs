@@ -1,11 +1,11 @@
-//! The conditions that are checked after each step.
+//! The invariants that are checked after each state machine step.
 
 use super::world::{Host, MASTER_NAME};
 use crate::{Action, Address, Epoch, Machine, SentinelId};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A condition that was violated.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub checker: &'static str,
@@ -19,14 +19,14 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Checks each step of each Sentinel:
+/// Checks these invariants after every step of every Sentinel:
 ///
 /// * `one-vote-per-epoch`: a Sentinel votes for at most one candidate per epoch, even after restarts.
-/// * `vote-is-saved`: a vote is saved in the same step, before other actions.
+/// * `vote-is-saved`: a vote is saved in the step that casts it, before any other action.
 /// * `one-leader-per-epoch`: two Sentinels never win an election in the same epoch.
-/// * `majority`: the winner has the votes of a majority of all Sentinels, and not only of those that it knows.
-/// * `one-master-per-epoch`: Sentinels with the same config epoch name the same master. A Sentinel with a greater one never
-///   returns to a smaller one while its process runs. So two majorities cannot name different masters for long.
+/// * `majority`: the winner has votes from a majority of all Sentinels, including those it has not discovered.
+/// * `one-master-per-epoch`: Sentinels with the same config epoch report the same master, and a Sentinel's config epoch
+///   never decreases while its process runs. Two majorities therefore cannot report different masters for long.
 #[derive(Default)]
 pub struct Checker {
     sentinels: usize,
@@ -43,7 +43,7 @@ impl Checker {
         Checker { sentinels, ..Checker::default() }
     }
 
-    /// Forgets the config epoch of a Sentinel that has ended.
+    /// Forgets the config epoch of a Sentinel whose process has exited.
     pub(super) fn ended(&mut self, host: Host) {
         self.config_epochs.remove(&host);
     }
@@ -82,7 +82,8 @@ impl Checker {
     }
 
     fn check_leader(&mut self, machine: &Machine) -> Result<(), (&'static str, String)> {
-        // A failover that gives the master its role back ends in the step of its election.
+        // Fall back to the current epoch if the failover is already over. A failover that reinstates the old master
+        // finishes in the same step as its election.
         let (epoch, forced) =
             machine.failover_epoch(MASTER_NAME).unwrap_or_else(|| (machine.conf().current_epoch, false));
         let id = machine.my_id();

@@ -1,6 +1,6 @@
 //! The simulated data: every write that any server has accepted, as a tree.
 
-/// A dataset, named by its last write. It contains that write and all its predecessors.
+/// A dataset, identified by its last write. It contains that write and all its ancestors in the tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Data(usize);
 
@@ -8,7 +8,7 @@ impl Data {
     pub(super) const EMPTY: Data = Data(0);
 }
 
-/// The predecessor of each write, and the number of writes up to it.
+/// The tree of writes. Each entry holds a write's parent and its depth.
 pub(super) struct Writes(Vec<(Data, u64)>);
 
 impl Writes {
@@ -16,7 +16,7 @@ impl Writes {
         Writes(vec![(Data::EMPTY, 0)])
     }
 
-    /// Returns the dataset after one more write.
+    /// Appends a write to `data`, and returns the resulting dataset.
     pub(super) fn append(&mut self, data: Data) -> Data {
         self.0.push((data, self.offset(data) + 1));
         Data(self.0.len() - 1)
@@ -27,7 +27,7 @@ impl Writes {
         self.0[data.0].1
     }
 
-    /// Returns the dataset before the last `count` writes.
+    /// Returns `data` without its last `count` writes.
     pub(super) fn before(&self, data: Data, count: u64) -> Data {
         (0..count).fold(data, |data, _| self.0[data.0].0)
     }

@@ -1,10 +1,13 @@
-//! Drills: what happens to a healthy group in containers. Each has a known right result, which three checkers demand:
+//! Drills: scripted incidents that are typical of container deployments, applied to a healthy group (a master, its
+//! replicas and their Sentinels). Three checkers verify the expected outcome of each drill:
 //!
-//! * `data-is-kept`: in the end, the master has every write that a running server had all the time. If Redis would lose no
-//!   write, it has all of them.
-//! * `one-writer`: if Redis would lose no write, two servers never accept writes at the same time.
-//! * `master-accepts-writes`: writes stop at most as long as with Redis, apart from the wait of a restarted master for its
-//!   Sentinels. They do not stop at all if the master was not touched.
+//! * `data-is-kept`: the final master has every write that was at all times present on a running server. In drills
+//!   where
+//!   Redis would lose no writes, it has every accepted write.
+//! * `one-writer`: in drills where Redis would lose no writes, two servers never accept writes at the same time.
+//! * `master-accepts-writes`: a write outage lasts no longer than with Redis, plus the time that a restarted master
+//!   waits
+//!   for its Sentinels. There is no outage if the drill does not affect the master.
 
 use super::check::Violation;
 use super::data::Data;
@@ -14,17 +17,18 @@ use super::server::Dir;
 use super::world::{DOWN_AFTER_MS, Host, World};
 use crate::watch::HOLD_MS;
 
-/// The time in which a client finds a master that accepts writes.
+/// The time allowed for a client to find a writable master.
 const CLIENT_MS: i64 = 1000;
-/// The time without writes if a master is replaced as in Redis, with a second election.
+/// The maximum write outage for a standard Redis Sentinel failover, allowing for a second election.
 const FAILOVER_MS: i64 = DOWN_AFTER_MS + 5000;
-/// The same if the master reports that it is a replica, which Redis tolerates for two periods of INFO.
+/// The maximum write outage if the master reports itself as a replica, which Redis Sentinel tolerates for two extra
+/// INFO periods.
 const WRONG_ROLE_MS: i64 = FAILOVER_MS + 30_000;
 
-/// The right result of a drill.
+/// The expected outcome of a drill.
 struct Expected {
     outage_ms: i64,
-    /// The writes that must survive. `None` means all that were accepted.
+    /// The writes that must survive, or `None` if all accepted writes must.
     kept: Option<Data>,
 }
 
@@ -49,7 +53,7 @@ const DRILLS: [(&str, Drill); 16] = [
     ("the master hangs", pause_master),
 ];
 
-/// Runs a random drill. Requires: the hosts are settled.
+/// Runs a random drill. Requires: all Sentinels and servers agree on the master.
 pub(super) fn run(world: &mut World) -> Result<(), Violation> {
     world.pass(2500)?;
     let (name, drill) = DRILLS[world.rng.usize(..DRILLS.len())];
@@ -80,7 +84,8 @@ pub(super) fn run(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Ends processes, and starts them again before Redis Sentinels would notice. Returns the time between.
+/// Crashes servers, and restarts them before Redis Sentinels would consider them down. Returns the downtime in
+/// milliseconds.
 fn restart(world: &mut World, hosts: &[Host], dir: Dir) -> Result<i64, Violation> {
     let longest_ms = if world.rng.bool() { 600 } else { DOWN_AFTER_MS - 1500 };
     let away_ms = world.rng.i64(0..longest_ms);
@@ -96,7 +101,7 @@ fn replicas(world: &World, master: Host) -> Vec<Host> {
 
 fn restart_master(world: &mut World, master: Host) -> Result<Expected, Violation> {
     world.clients.fixed = Some(world.address(master));
-    // Sometimes, a Sentinel misses it, or all of them are restarted too.
+    // Sometimes take one or all of the Sentinels down too, so that they miss the restart.
     let mut absent: Vec<Host> = world.sentinels().collect();
     absent.truncate([0, 0, 1, usize::MAX][world.rng.usize(..4)]);
     absent.iter().for_each(|&host| world.crash(host));
@@ -111,7 +116,8 @@ fn restart_master_without_data(world: &mut World, master: Host) -> Result<Expect
     let dir = [Dir::Behind(20), Dir::WithoutData, Dir::Lost][world.rng.usize(..3)];
     world.clients.fixed = Some(world.address(master));
     let away_ms = restart(world, &[master], dir)?;
-    // Without its directory, the master does not know that it must wait.
+    // A master that has lost its directory does not know that it must wait for its Sentinels, so the writes that it
+    // accepts after the restart may be lost.
     Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: kept.filter(|_| dir == Dir::Lost) })
 }
 
@@ -126,7 +132,8 @@ fn restart_master_with_lagging_replicas(world: &mut World, master: Host) -> Resu
     Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: None })
 }
 
-/// All replicas crash before Redis Sentinels would have replaced the master. They return empty, or after the master.
+/// Crashes the master, and then all replicas before Redis Sentinels would have failed over. The replicas restart either
+/// before the master without their data, or after the master with their data.
 fn crash_successor_too(world: &mut World, master: Host) -> Result<Expected, Violation> {
     let (kept, replicas) = (Some(world.server(master).data), replicas(world, master));
     world.crash(master);
@@ -156,7 +163,8 @@ fn restart_all_servers(world: &mut World, master: Host) -> Result<Expected, Viol
     })
 }
 
-/// The configuration files are read-only, so each server starts with its first role.
+/// Restarts the master and then its replicas. The configuration files are read-only, so each server starts in its
+/// original role.
 fn rolling_restart(world: &mut World, master: Host) -> Result<Expected, Violation> {
     let first_ms = restart(world, &[master], Dir::Intact)?;
     settle(world)?;
@@ -181,14 +189,15 @@ fn rolling_restart_without_masterauth(world: &mut World, master: Host) -> Result
     Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: None })
 }
 
-/// Replicas and Sentinels restart, with new addresses and without their files.
+/// Restarts the replicas and one Sentinel, some with new addresses or without their files.
 fn disturb_the_others(world: &mut World, master: Host) -> Result<Expected, Violation> {
     let sentinels = world.sentinels();
     let sentinel = world.rng.usize(sentinels);
     world.crash(sentinel);
     let replicas = replicas(world, master);
     replicas.iter().for_each(|&host| world.crash(host));
-    // A Sentinel that changes both its ID and its address counts twice for the majority, as in Redis.
+    // Change the Sentinel's ID or its address, but not both: as in Redis, its peers would then count it twice when
+    // computing the majority.
     if world.rng.bool() && world.sentinels().len() > 1 {
         world.lose_sentinel_conf(sentinel);
     } else {
@@ -214,7 +223,8 @@ fn repeat_failovers(world: &mut World, _: Host) -> Result<Expected, Violation> {
     Ok(Expected { outage_ms: FAILOVER_MS, kept: None })
 }
 
-/// The old master starts as a replica of the master that the Sentinels name, as Helm charts arrange it.
+/// Restarts the master at a new address. As with Helm charts, it starts as a replica of the master that the Sentinels
+/// report.
 fn move_master(world: &mut World, master: Host) -> Result<Expected, Violation> {
     world.crash(master);
     world.pass(100)?;
@@ -234,7 +244,7 @@ fn exchange_addresses(world: &mut World, master: Host) -> Result<Expected, Viola
     Ok(Expected { outage_ms: WRONG_ROLE_MS, kept: None })
 }
 
-/// The master runs all the time, and is reachable again before Redis Sentinels would replace it.
+/// Isolates the running master, and restores connectivity before Redis Sentinels would replace it.
 fn isolate_master(world: &mut World, master: Host) -> Result<Expected, Violation> {
     let proxy = [Proxy::None, Proxy::Changing, Proxy::Transparent][world.rng.usize(..3)];
     world.clients.fixed = Some(world.address(master));
@@ -250,7 +260,8 @@ fn isolate_master(world: &mut World, master: Host) -> Result<Expected, Violation
     Ok(Expected { outage_ms: if proxy == Proxy::Transparent { away_ms + HOLD_MS } else { 0 }, kept: None })
 }
 
-/// The Sentinels of Redis would leave it a master for eight more seconds.
+/// Isolates the master long enough for a failover, and checks that it stops accepting writes soon after it is reachable
+/// again. Redis Sentinels would wait another eight seconds before demoting it.
 fn replace_isolated_master(world: &mut World, master: Host) -> Result<Expected, Violation> {
     let kept = Some(world.server(master).data);
     world.isolate(master, Barrier::Refuses);
@@ -264,7 +275,8 @@ fn replace_isolated_master(world: &mut World, master: Host) -> Result<Expected, 
     Ok(Expected { outage_ms: FAILOVER_MS, kept })
 }
 
-/// The master is back at once, but hears of no Sentinel for longer than it waits for them.
+/// Restarts the master immediately, but keeps its Sentinels from reaching it for longer than it initially waits for
+/// them (`HOLD_MS`).
 fn restart_master_behind_firewall(world: &mut World, master: Host) -> Result<Expected, Violation> {
     world.clients.fixed = Some(world.address(master));
     world.network.barriers.insert(master, Barrier::Refuses);
@@ -275,7 +287,7 @@ fn restart_master_behind_firewall(world: &mut World, master: Host) -> Result<Exp
     Ok(Expected { outage_ms: 2 * HOLD_MS, kept: None })
 }
 
-/// After the end of the process, its address does not even refuse connections.
+/// Removes the master's container: the process exits, and connection attempts time out instead of being refused.
 fn remove_container(world: &mut World, master: Host) -> Result<Expected, Violation> {
     world.network.barriers.insert(master, Barrier::Drops);
     world.crash(master);
@@ -285,7 +297,8 @@ fn remove_container(world: &mut World, master: Host) -> Result<Expected, Violati
     Ok(Expected { outage_ms: HOLD_MS, kept: None })
 }
 
-/// When it continues, it accepts writes until a Sentinel has reached it, as Redis does.
+/// Pauses the master long enough for a failover. As in Redis, once resumed it accepts writes until a Sentinel reaches
+/// it, and those writes may be lost.
 fn pause_master(world: &mut World, master: Host) -> Result<Expected, Violation> {
     let kept = Some(world.server(master).data);
     world.pause(master);

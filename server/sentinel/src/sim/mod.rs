@@ -1,12 +1,13 @@
 //! The simulator: a master, its replicas, Sentinels and clients in one thread, with simulated time.
 //!
-//! All delays, faults and random numbers depend on the seed, so the same seed causes the same run. A run returns
-//! [`Outcome`], or a [`Violation`] with the name of the checker.
+//! All delays, faults and random numbers derive from the seed, so a seed always reproduces the same run. A run returns
+//! an [`Outcome`], or a [`Violation`] that names the failed check.
 //!
 //! * [`World`] contains the hosts, their connections and the event queue.
 //! * [`Checker`] checks every step of every Sentinel.
-//! * [`Plan`] describes a scenario, and [`run`] executes it: perform drills, inject faults, repair them, wait until all
-//!   agree, and let the master crash.
+//! * [`Plan`] describes a scenario, and [`run`] executes it: run drills (scripted incidents), inject random faults,
+//!   repair
+//!   them, wait until all hosts agree on the master, and then crash the master.
 //!
 //! Connections behave like TCP: messages keep their order, and are only lost if the connection ends. If one direction
 //! is blocked, messages are delayed until it is repaired or a side closes the connection.

@@ -1,38 +1,39 @@
-//! What stands between a server and the other hosts: firewalls, proxies, and the network of a container.
+//! Simulated firewalls, proxies and container networks between a server and the other hosts.
 
 use super::server::Link;
 use super::world::{Host, World};
 use protocol::link::{CloseKind, EndpointsDigest};
 use std::collections::BTreeMap;
 
-/// What the connections to a server pass through.
+/// The kind of proxy in front of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Proxy {
     #[default]
     None,
-    /// The server sees another address or port than the client.
+    /// Rewrites the address or port, so that the server and the client see different endpoints.
     Changing,
     Transparent,
 }
 
 impl Proxy {
-    /// Returns how the client and the server see the connection with this number.
+    /// Returns the endpoints of the connection with ID `number`, as seen by the client and by the server.
     pub(super) fn endpoints(self, number: u64) -> (EndpointsDigest, EndpointsDigest) {
         let seen = |bits| EndpointsDigest::from_bits(bits).expect("numbers begin at 1");
         (seen(number), seen(if self == Proxy::Changing { !number } else { number }))
     }
 
-    /// Returns how one side sees the end that the other side has caused. Proxies do not pass resets on.
+    /// Returns the kind of close that one side sees when its peer closes with `end`. A proxy turns a reset into a
+    /// graceful close.
     pub(super) fn passes_on(self, end: CloseKind) -> CloseKind {
         if self == Proxy::None { end } else { CloseKind::Closed }
     }
 }
 
-/// What happens to new connections to a server.
+/// How connection attempts to an isolated server fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Barrier {
     Refuses,
-    /// Nothing answers, as at the address of a container that has ended.
+    /// Packets are silently dropped, as when a container has been removed.
     Drops,
 }
 
@@ -57,7 +58,7 @@ impl Network {
 }
 
 impl World {
-    /// Puts a proxy in front of a server, or removes it. The Sentinels must connect again.
+    /// Puts a proxy in front of a server, or removes it. This forces the Sentinels to reconnect.
     pub(super) fn set_proxy(&mut self, host: Host, proxy: Proxy) {
         self.network.proxies.insert(host, proxy);
         self.cut(host, &self.sentinels().collect::<Vec<Host>>(), CloseKind::Broken);
@@ -67,8 +68,9 @@ impl World {
         if self.rng.bool() { Barrier::Refuses } else { Barrier::Drops }
     }
 
-    /// Ends the connections of Sentinels and replicas to a running server, and prevents new ones. Without a proxy, a
-    /// firewall resets them. A proxy ends, and so closes them in order.
+    /// Disconnects Sentinels and replicas from a running server, sometimes sparing one, and blocks new connections. If
+    /// the server has a proxy, the proxy exits, which closes the connections gracefully. Otherwise, a firewall resets
+    /// them.
     pub(super) fn isolate(&mut self, host: Host, barrier: Barrier) {
         self.network.barriers.insert(host, barrier);
         let end = self.network.proxy_of(host).passes_on(CloseKind::Broken);

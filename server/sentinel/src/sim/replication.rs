@@ -1,31 +1,35 @@
-//! What the simulated servers do without a Sentinel: they accept the writes of clients, and replicate them.
+//! The simulated servers' data path: accepting client writes and replicating them.
 
 use super::data::Data;
 use super::server::{Dir, Link};
 use super::world::{Host, HostState, MASTER_NAME, World};
 use crate::Address;
 
-/// A provisional term counts this long after its first write, or after the last objection of a replica.
+/// How long a restarted master's new term (its history under a new replication ID) stays provisional, so that a replica
+/// can still object that the master has lost writes. Measured from the first write, or from the last time a replica
+/// refused to sync.
 const OBJECTION_MS: i64 = 5000;
 
-/// The writes of the clients, for the checkers of [`drill`](super::drill).
+/// Two simulated clients and the record of their writes, used by the checkers in [`drill`](super::drill).
 #[derive(Default)]
 pub(super) struct Clients {
-    /// Where the client that asks Sentinels writes.
+    /// The address that the first client writes to, as reported by a Sentinel.
     master: Option<Address>,
-    /// A second client writes to this address, whatever Sentinels say.
+    /// The address that the second client writes to. This client ignores the Sentinels.
     pub fixed: Option<Address>,
     /// The dataset after each accepted write.
     pub accepted: Vec<Data>,
-    /// When the first client has last written, and its longest time without a write.
+    /// The time of the first client's last successful write.
     pub written_ms: i64,
+    /// The longest time that the first client has gone without a successful write.
     pub outage_ms: i64,
-    /// The first time at which two servers would have accepted a write.
+    /// The first time at which two servers were writable simultaneously.
     pub two_writers_ms: Option<i64>,
 }
 
 impl World {
-    /// Both clients try one write. After an error, the first one asks a Sentinel again.
+    /// Attempts one write from each client. If the first client's write fails, that client asks a random Sentinel for
+    /// the master's address.
     pub(super) fn clients_write(&mut self) {
         self.clients.outage_ms = self.clients.outage_ms.max(self.now_ms - self.clients.written_ms);
         self.note_writers();
@@ -50,7 +54,7 @@ impl World {
         }
     }
 
-    /// Returns whether the write was accepted.
+    /// Sends a write to the server at `address`, and returns whether it was accepted.
     fn write(&mut self, address: Option<Address>) -> bool {
         let host = address.and_then(|address| self.host_of(&address));
         let is_writable =
@@ -64,12 +68,12 @@ impl World {
             server.lineage.settle();
         }
         self.clients.accepted.push(data);
-        // A master sends a write to its replicas before it replies.
+        // Replicate immediately, because a real master sends a write to its replicas before it replies.
         self.servers().for_each(|replica| self.receive(replica));
         true
     }
 
-    /// The periodic work of a server.
+    /// Runs a server's periodic tasks.
     pub(super) fn server_tick(&mut self, host: Host) {
         if !self.is_running(host) {
             return;
@@ -98,7 +102,8 @@ impl World {
         self.report_to_masters(host);
     }
 
-    /// A replica without a link reports to its master, and a server without Sentinels also to its former masters.
+    /// Announces a disconnected replica's address to its master. A server that has lost its Sentinels also announces
+    /// itself to its former masters.
     fn report_to_masters(&mut self, host: Host) {
         let (now_ms, address, server) = (self.now_ms, self.address(host), self.server(host));
         let has_lost_sentinels = server.watch.has_lost_sentinels(now_ms);
@@ -115,7 +120,7 @@ impl World {
         }
     }
 
-    /// Ends a process in order.
+    /// Shuts a process down cleanly.
     pub(super) fn stop(&mut self, host: Host) {
         let (now_ms, link) = (self.now_ms, Link::Up { host, started: self.started(host) });
         for replica in Vec::from_iter(self.servers().filter(|&other| self.server(other).link == link)) {
@@ -127,7 +132,8 @@ impl World {
         }
     }
 
-    /// Continues the link of a replica. While a host is stopped or cut off, the link stays up, and the replica lags.
+    /// Brings a connected replica up to date, or marks its link as down if the master has exited or changed its
+    /// replication ID. While either host is paused or partitioned, the link stays up and the replica lags.
     pub(super) fn receive(&mut self, host: Host) {
         let Link::Up { host: source, started } = self.server(host).link else { return };
         if !self.is_running(host) || !self.are_connected(host, source) {
@@ -143,7 +149,7 @@ impl World {
         }
     }
 
-    /// A master hears from its replica.
+    /// Records that `master` has heard from its replica `host`.
     fn show_up(&mut self, host: Host, master: Host) {
         let (now_ms, address) = (self.now_ms, self.address(host));
         self.server_mut(master).watch.replica_follows(now_ms, address);

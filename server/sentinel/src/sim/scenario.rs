@@ -1,4 +1,4 @@
-//! A scenario: drills, faults, repairs, and finally the crash of a master.
+//! The scenario of a run: drills (scripted incidents), random faults and their repair, and finally a master crash.
 
 use super::check::Violation;
 use super::drill;
@@ -10,7 +10,7 @@ use super::world::{DOWN_AFTER_MS, Host, HostState, MASTER_NAME, World};
 pub struct Plan {
     pub servers: usize,
     pub sentinels: usize,
-    /// How many Sentinels must agree that the master is down. Elections need a majority in any case.
+    /// How many Sentinels must agree that the master is down. Elections need a majority regardless of this value.
     pub quorum: usize,
     pub drills: usize,
     pub faults: usize,
@@ -25,7 +25,7 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// Returns the command that repeats a run.
+    /// Returns the shell command that reproduces a run.
     pub fn command(&self, seed: u64) -> String {
         let Plan { servers, sentinels, quorum, drills, faults, .. } = self;
         format!(
@@ -38,17 +38,17 @@ impl Plan {
 /// The result of a run without a violation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Outcome {
-    /// The time from the last crash until a majority of the Sentinels names a new master.
+    /// The time from the final master crash until a majority of the Sentinels reported a new master.
     pub failover_ms: i64,
     pub elections_won: usize,
     pub steps: u64,
 }
 
-/// After the faults, all Sentinels and servers must agree within this time. It contains TILT mode, the pause between two
-/// failovers, and the time after which wrong replicas are corrected.
+/// The time limit for all Sentinels and servers to agree after the faults. It allows for TILT mode, the delay between
+/// failover attempts, and the delay before misconfigured replicas are reconfigured.
 const SETTLE_MS: i64 = 240_000;
 
-/// Something that ends later.
+/// A scheduled action that undoes a fault.
 #[derive(Clone, Copy)]
 enum Repair {
     Process { host: Host, old_file: bool },
@@ -60,7 +60,7 @@ enum Repair {
 pub fn run(seed: u64, plan: &Plan) -> Result<Outcome, Violation> {
     let mut world = World::new(seed, plan.servers, plan.sentinels, plan.quorum, DOWN_AFTER_MS);
     world.verbose = plan.verbose;
-    // The Sentinels must know each other before a majority means anything.
+    // Let the Sentinels discover each other first, so that they compute the majority from the full count.
     world.pass(15_000)?;
     settle(&mut world)?;
 
@@ -90,7 +90,7 @@ pub fn run(seed: u64, plan: &Plan) -> Result<Outcome, Violation> {
     Ok(Outcome { failover_ms, elections_won: world.checker.elections_won, steps: world.steps })
 }
 
-/// Runs a scenario for each seed. The error contains the commands that repeat the failed runs.
+/// Runs a scenario for each seed. The error contains the commands that reproduce the failed runs.
 pub fn run_many(seeds: std::ops::Range<u64>, plan: &Plan) -> Result<Vec<Outcome>, String> {
     let mut outcomes = Vec::new();
     let mut failures = Vec::new();
@@ -109,7 +109,7 @@ fn pass_until(world: &mut World, at_ms: i64) -> Result<(), Violation> {
     world.pass((at_ms - world.now_ms).max(0))
 }
 
-/// Waits until all Sentinels name the same master, and all servers follow it.
+/// Waits until all Sentinels report the same master, and all other servers replicate from it.
 pub(super) fn settle(world: &mut World) -> Result<(), Violation> {
     let begun_ms = world.now_ms;
     while let Some(detail) = world.unsettled() {
@@ -134,7 +134,7 @@ fn apply(world: &mut World, repair: Repair) {
     }
 }
 
-/// Causes a random fault, and plans its repair.
+/// Injects a random fault, and schedules its repair.
 fn inject(world: &mut World, repairs: &mut Vec<(i64, Repair)>) -> Result<(), Violation> {
     let hosts = world.sentinels().end;
     let host = world.rng.usize(0..hosts);
@@ -144,7 +144,8 @@ fn inject(world: &mut World, repairs: &mut Vec<(i64, Repair)>) -> Result<(), Vio
     match world.rng.u8(0..12) {
         0..=2 => {
             world.crash(host);
-            // Sentinels with an old file have forgotten votes. See `restart_with_old_file`.
+            // Only servers restart with an old configuration file here, because a Sentinel would forget its votes.
+            // `restart_with_old_file` covers that case.
             let old_file = is_server && world.rng.bool();
             repairs.push((end_ms, Repair::Process { host, old_file }));
         }
@@ -153,7 +154,7 @@ fn inject(world: &mut World, repairs: &mut Vec<(i64, Repair)>) -> Result<(), Vio
             repairs.push((end_ms, Repair::Process { host, old_file: false }));
         }
         5 | 6 => {
-            // One direction to one host, or to all of them.
+            // Block traffic in one direction between this host and either one peer or all peers.
             let all = world.rng.bool();
             let one = world.rng.usize(0..hosts);
             let outgoing = world.rng.bool();
@@ -199,8 +200,8 @@ fn inject(world: &mut World, repairs: &mut Vec<(i64, Repair)>) -> Result<(), Vio
     Ok(())
 }
 
-/// Restarts a Sentinel with an old sentinel.conf. It must hear of the present epoch before the next election, because it
-/// does not know in which epochs it has voted.
+/// Restarts a Sentinel with an old sentinel.conf. The Sentinel has forgotten which epochs it voted in, so it is given
+/// time to learn the current epoch before the next election.
 fn restart_with_old_file(world: &mut World) -> Result<(), Violation> {
     let sentinels = world.sentinels();
     let host = world.rng.usize(sentinels);
@@ -211,16 +212,16 @@ fn restart_with_old_file(world: &mut World) -> Result<(), Violation> {
     settle(world)
 }
 
-/// An operator requests a failover. No election takes place at the same time.
+/// Simulates an operator running SENTINEL FAILOVER. Requires: no election is in progress.
 fn fail_over(world: &mut World) -> Result<(), Violation> {
     let sentinels = world.sentinels();
     let host = world.rng.usize(sentinels);
-    // It is refused if no replica is suitable.
+    // Ignore errors: the request is refused if no replica is suitable.
     let _ = world.call(host, |machine, cx| machine.failover(cx, MASTER_NAME, false));
     settle(world)
 }
 
-/// The master crashes. Returns the time until a majority of the Sentinels names another one.
+/// Crashes the master. Returns the time in milliseconds until a majority of the Sentinels report a new master.
 fn crash_the_master(world: &mut World) -> Result<i64, Violation> {
     let names = |world: &World| -> Vec<Host> {
         let machines = world.sentinels().filter_map(|host| world.machine(host));

@@ -8,19 +8,20 @@ use protocol::lineage::{Lineage, Term};
 /// The connection of a replica to its master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Link {
-    /// To the process on `host` that has this number of predecessors.
+    /// Connected to a process on `host`. `started` identifies that process by the number of earlier processes on the
+    /// host.
     Up { host: Host, started: u32 },
-    /// `was_in_sync`: the link was up, and has delivered all writes.
+    /// Disconnected. `was_in_sync` means that the replica had received all writes when the link went down.
     Down { since_ms: i64, was_in_sync: bool },
 }
 
-/// What a server finds when it starts.
+/// The state of a server's data directory at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Dir {
     Intact,
-    /// Its files lack this many writes.
+    /// The files lack this many of the most recent writes.
     Behind(u64),
-    /// It does not save its data.
+    /// The directory survives but holds no dataset, because persistence is disabled.
     WithoutData,
     Lost,
 }
@@ -34,28 +35,28 @@ pub(super) struct Server {
     pub old_masters: Vec<Option<Address>>,
     pub link: Link,
     pub priority: i64,
-    /// It has `masterauth`. Without, it never synchronizes.
+    /// Whether `masterauth` is set. Without it, this server cannot sync from a master.
     pub can_log_in: bool,
     pub data: Data,
     pub replid: String,
-    /// The previous replication ID, and the data with which it ended.
+    /// The previous replication ID, and the dataset at the time the ID changed.
     pub previous: Option<(String, Data)>,
     pub lineage: Lineage,
-    /// When its term stops being provisional.
+    /// When the current term (the latest entry in `lineage`) stops being provisional.
     pub settle_ms: Option<i64>,
-    /// Its data is that of this group, and nobody has told it to give that up.
+    /// Whether the dataset comes from this replication group, and the server has not been told to discard it.
     pub has_history: bool,
     pub master_lost_data: bool,
     pub watch: SentinelWatch,
-    /// The restart rules in the directory.
+    /// The restart rules saved in the data directory.
     pub saved: Option<RestartRules>,
-    /// Its last process was a master, and it has accepted no other since.
+    /// Whether this server was a master before a restart, and has not accepted another server as its master since.
     pub was_master: bool,
-    /// What this process has found at its start.
+    /// The state of the data directory when this process started.
     pub dir: Dir,
-    /// The last process has ended in order.
+    /// Whether the previous process shut down cleanly.
     pub was_stopped: bool,
-    /// When its master has ended in order.
+    /// When this replica's master shut down cleanly.
     pub master_stopped_ms: Option<i64>,
 }
 
@@ -91,7 +92,7 @@ impl Server {
         }
     }
 
-    /// Starts a new process, with the role in `self.master`.
+    /// Starts a new process, in the role given by `self.master`.
     pub(super) fn restart(&mut self, run_id: String, now_ms: i64, dir: Dir, writes: &Writes) {
         self.data = match dir {
             Dir::Intact => self.data,
@@ -117,7 +118,7 @@ impl Server {
         (self.run_id, self.started_ms, self.master_lost_data) = (run_id, now_ms, false);
     }
 
-    /// SLAVEOF of a Sentinel. `replid` is a new ID.
+    /// Handles SLAVEOF from a Sentinel. `replid` becomes the new replication ID if the server is promoted.
     pub(super) fn replicate(
         &mut self,
         master: Option<Address>,
@@ -142,7 +143,8 @@ impl Server {
     }
 
     pub(super) fn lineage(&self, writes: &Writes) -> Lineage {
-        // As in a server, the keys that a master has got since its empty start do not count.
+        // As in the real server, `has_keys` ignores the keys written to a master that restarted empty, as long as its
+        // history is provisional.
         let has_keys = self.data != Data::EMPTY && self.lineage.terms.iter().any(|term| !term.is_provisional);
         let mut lineage = Lineage { has_keys, ..self.lineage.clone() };
         lineage.terms.last_mut().into_iter().for_each(|term| term.end = writes.offset(self.data));

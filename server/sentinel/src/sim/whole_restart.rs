@@ -1,4 +1,5 @@
-//! A whole group is stopped and started, in any order, with its configuration files kept or written anew.
+//! Stops and then restarts all servers and Sentinels in random order. Their configuration files are either kept or
+//! reset to the initial contents.
 
 use super::check::{Checker, Violation};
 use super::scenario::settle;
@@ -6,12 +7,12 @@ use super::server::Dir;
 use super::world::{Host, World};
 use protocol::link::grace_period_ms;
 
-/// Longer than all gaps between the stops or the starts together.
+/// The Sentinels' `down-after-milliseconds`, chosen to exceed the time that it takes to stop, or to start, all hosts.
 const DOWN_AFTER_MS: i64 = 60_000;
-/// The group is in order within this time after the last start.
+/// The time limit for the group to recover after the last host has started.
 const HEALS_MS: i64 = 15_000;
 
-/// Runs one stop and start, and returns whether the master was replaced during the stop.
+/// Stops and restarts the whole group once. Returns whether a failover occurred during the shutdown. Checks:
 ///
 /// * `data-is-kept`: no accepted write is lost.
 /// * `group-heals`: all servers follow one master that accepts writes.
@@ -23,7 +24,8 @@ pub fn restart_whole_group(seed: u64, verbose: bool) -> Result<bool, Violation> 
     settle(&mut world)?;
     let is_master_first = world.rng.usize(..4) == 0;
     if is_master_first {
-        // The others stop before, during or after the election.
+        // Stop the master and wait out its grace period, so that the other hosts stop just before, during or after the
+        // election.
         world.stop(0);
         world.pass(grace_period_ms(DOWN_AFTER_MS))?;
     }

@@ -12,25 +12,25 @@ use crate::{
 use protocol::link::{CloseKind, EndpointsDigest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The number of a host. The servers come first, then the Sentinels.
+/// The index of a host. The servers come first, then the Sentinels.
 pub type Host = usize;
 
 /// The name of the only master.
 pub(super) const MASTER_NAME: &str = "mymaster";
 const SENTINEL_PORT: u16 = 26379;
 const SERVER_PORT: u16 = 6379;
-/// The time after which an attempt to connect fails without an answer.
+/// The timeout for an unanswered connection attempt.
 const CONNECT_TIMEOUT_MS: i64 = 3000;
-/// How often a message that cannot arrive tries again, and servers replicate.
+/// The retry interval for undeliverable messages. Also the interval between server ticks and between client writes.
 const RETRY_MS: i64 = 100;
 pub(super) const DOWN_AFTER_MS: i64 = 5000;
-/// The simulated time begins here, so that no time is 0.
+/// The initial simulated time, chosen so that no timestamp is 0.
 const START_MS: i64 = 1_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum HostState {
     Running,
-    /// The process is stopped. Its connections stay open.
+    /// The process is suspended, as by SIGSTOP. Its connections stay open.
     Paused,
     /// The process has ended, and the host refuses connections.
     Crashed,
@@ -43,16 +43,17 @@ enum Process {
 
 struct Sentinel {
     machine: Machine,
-    /// The versions of sentinel.conf. The last one is the present one.
+    /// Every saved version of sentinel.conf, with the current version last.
     files: Vec<String>,
-    /// By how much the time of day of this host is wrong.
+    /// The offset of this host's wall clock from simulated time.
     clock_error_ms: i64,
     rng: fastrand::Rng,
 }
 
 struct Node {
     state: HostState,
-    /// How many processes have run on this host. Events for earlier ones are ignored.
+    /// The number of processes that have exited on this host, which identifies the current process. Events for earlier
+    /// processes are ignored.
     started: u32,
     process: Process,
 }
@@ -69,12 +70,13 @@ struct Connection {
     client: Host,
     link: LinkId,
     server: Host,
-    /// The process that has accepted it, as the value of [`Node::started`].
+    /// The process that accepted the connection, identified by its [`Node::started`] value.
     accepted_by: Option<u32>,
     purpose: LinkPurpose,
     proxy: Proxy,
-    /// How the server sees the connection, and how the client does.
+    /// The connection's endpoints as the server sees them.
     at_server: EndpointsDigest,
+    /// The connection's endpoints as the client sees them.
     at_client: EndpointsDigest,
     opened_ms: i64,
     to_server: VecDeque<Message>,
@@ -99,25 +101,25 @@ enum SimEvent {
     ClientWrites,
 }
 
-/// Hosts with one master, its replicas and its Sentinels, and clients.
+/// The simulated deployment: one master, its replicas, its Sentinels and clients.
 pub struct World {
     pub now_ms: i64,
     pub rng: fastrand::Rng,
     pub checker: Checker,
-    /// The number of calls of all state machines.
+    /// The total number of state machine calls.
     pub steps: u64,
     /// Print the events of the Sentinels.
     pub verbose: bool,
-    /// Messages from the first host to the second one do not arrive.
+    /// Pairs of hosts (from, to) whose messages do not arrive.
     pub(super) blocked: BTreeSet<(Host, Host)>,
     pub(super) network: Network,
     pub(super) writes: Writes,
     pub(super) clients: Clients,
-    /// The data of each server when it last closed the connections of its replicas.
+    /// Each server's dataset at the time it last disconnected its replicas.
     pub(super) last_sent: Vec<Data>,
     nodes: Vec<Node>,
     addresses: Vec<Address>,
-    /// The sentinel.conf with which all Sentinels have begun.
+    /// The initial sentinel.conf of every Sentinel.
     first_conf: Conf,
     servers: usize,
     connections: BTreeMap<u64, Connection>,
@@ -211,7 +213,7 @@ impl World {
         self.addresses.swap(a, b);
     }
 
-    /// Returns the host that the Sentinels name. Requires: the hosts are settled.
+    /// Returns the master that the Sentinels report. Requires: all Sentinels and servers agree on the master.
     pub(super) fn master(&self) -> Host {
         let machine =
             self.sentinels().find(|&host| self.is_running(host)).and_then(|host| self.machine(host));
@@ -226,7 +228,7 @@ impl World {
         self.state(host) == HostState::Running
     }
 
-    /// Returns how many processes have ended on a host.
+    /// Returns the number of processes that have exited on a host, which identifies its current process.
     pub(super) fn started(&self, host: Host) -> u32 {
         self.nodes[host].started
     }
@@ -257,7 +259,7 @@ impl World {
         self.queue.insert((self.now_ms + delay_ms, self.serial), event);
     }
 
-    /// Processes all events of the next `ms` milliseconds.
+    /// Advances simulated time by `ms` milliseconds, processing all events that fall due.
     pub fn pass(&mut self, ms: i64) -> Result<(), Violation> {
         let end_ms = self.now_ms + ms;
         while let Some(entry) = self.queue.first_entry().filter(|entry| entry.key().0 <= end_ms) {
@@ -365,7 +367,7 @@ impl World {
         }
     }
 
-    /// Removes a connection that its client has given up.
+    /// Removes a connection that its client has closed or abandoned.
     fn forget(&mut self, id: u64) {
         let Some(connection) = self.connections.get(&id) else { return };
         self.links.remove(&(connection.client, connection.link));
@@ -373,7 +375,7 @@ impl World {
         self.connections.remove(&id);
     }
 
-    /// Ends a connection for the process that has accepted it.
+    /// Closes the server side of a connection, and notifies the server process that accepted it.
     fn end_at_server(&mut self, id: u64, end: CloseKind) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (now_ms, host, link) = (self.now_ms, connection.server, connection.at_server);
@@ -382,7 +384,7 @@ impl World {
         }
     }
 
-    /// Ends the connections from these clients to a host. Both sides see the same `end`.
+    /// Closes the connections from `clients` to `host`. Both sides see the same kind of close, `end`.
     pub(super) fn cut(&mut self, host: Host, clients: &[Host], end: CloseKind) {
         let is_cut =
             |c: &Connection| c.server == host && clients.contains(&c.client) && c.accepted_by.is_some();
@@ -393,7 +395,7 @@ impl World {
         }
     }
 
-    /// A process has ended a connection that it had accepted.
+    /// Notifies the client that the server side has closed the connection.
     fn end_at_client(&mut self, id: u64, end: CloseKind) {
         let Some(connection) = self.connections.get(&id) else { return };
         self.send(id, false, Message::Ended(connection.proxy.passes_on(end)));
@@ -415,7 +417,7 @@ impl World {
         !self.blocked.contains(&(from, to))
     }
 
-    /// Processes an attempt to connect.
+    /// Processes a connection attempt.
     fn connect(&mut self, id: u64) {
         let Some(connection) = self.connections.get(&id) else { return };
         let (client, server, link) = (connection.client, connection.server, connection.link);
@@ -423,7 +425,7 @@ impl World {
         let endpoints = connection.at_client;
         let open =
             self.can_reach(client, server) && self.can_reach(server, client) && !self.network.drops(server);
-        // A stopped process still accepts connections, because its host does.
+        // Connections to a paused process still succeed, because the kernel completes the handshake.
         let refused = open && (self.state(server) == HostState::Crashed || self.network.refuses(server));
         if self.nodes[client].state == HostState::Paused || (!open && waited_ms < CONNECT_TIMEOUT_MS) {
             self.push(RETRY_MS, SimEvent::Connect { connection: id });
@@ -441,7 +443,8 @@ impl World {
         }
     }
 
-    /// Processes the next message in one direction of a connection. If it cannot arrive now, it tries again later.
+    /// Delivers the next message in one direction of a connection. Retries later if the recipient is unreachable or
+    /// paused.
     fn arrive(&mut self, id: u64, at_server: bool) {
         let Some(connection) = self.connections.get(&id) else { return };
         let (client, server, link) = (connection.client, connection.server, connection.link);
@@ -455,7 +458,7 @@ impl World {
             Some(Message::Command(command)) if connection.accepted_by == Some(self.nodes[server].started) => {
                 self.serve(id, server, &command);
             }
-            // The process that has accepted the connection has ended.
+            // Drop the command: the process that accepted the connection has closed it or exited.
             Some(Message::Command(_)) => {}
             Some(Message::Reply(reply)) => {
                 self.call(client, |machine, cx| machine.step(cx, Event::Reply { link, reply }));
@@ -529,7 +532,7 @@ impl World {
         self.send(id, false, Message::Reply(reply));
     }
 
-    /// PUBLISH on a server.
+    /// Handles PUBLISH on a server.
     fn publish(&mut self, host: Host, text: &str) -> Reply {
         if let Some(notice) = Notice::parse(text) {
             let now_ms = self.now_ms;
@@ -563,7 +566,7 @@ impl World {
         }
     }
 
-    /// Continues a paused process, or starts a new one after a crash.
+    /// Resumes a paused process, or starts a new one after a crash.
     pub(super) fn repair(&mut self, host: Host, old_file: bool) {
         match self.nodes[host].state {
             HostState::Running => {}
@@ -595,7 +598,7 @@ impl World {
         }
     }
 
-    /// Starts a process with its latest configuration file, or with an earlier one.
+    /// Starts a process with its latest configuration file or, if `old_file` is set, a random earlier version.
     fn restart(&mut self, host: Host, old_file: bool) {
         let started = self.nodes[host].started;
         let chosen = self.rng.usize(..);
@@ -629,7 +632,7 @@ impl World {
         }
     }
 
-    /// Replaces the sentinel.conf of a Sentinel that has crashed by the one that its operator wrote.
+    /// Resets a crashed Sentinel's sentinel.conf to the initial version that the operator wrote.
     pub(super) fn lose_sentinel_conf(&mut self, host: Host) {
         if let Process::Sentinel(sentinel) = &mut self.nodes[host].process {
             sentinel.files = vec![self.first_conf.rewrite("").replace("sentinel config-epoch", "#")];
@@ -642,7 +645,7 @@ impl World {
         }
     }
 
-    /// Sets the time of day of a Sentinel's host.
+    /// Shifts the wall clock of a Sentinel's host by `change_ms`.
     pub(super) fn set_clock(&mut self, host: Host, change_ms: i64) {
         if let Process::Sentinel(sentinel) = &mut self.nodes[host].process {
             sentinel.clock_error_ms += change_ms;
@@ -653,7 +656,8 @@ impl World {
         self.server_mut(host).priority = priority;
     }
 
-    /// Returns why the hosts are not settled: all Sentinels must name the same master, and all servers must follow it.
+    /// Returns why the hosts have not converged, or `None` if all running Sentinels report the same writable master and
+    /// all other running servers replicate from it.
     pub(super) fn unsettled(&self) -> Option<String> {
         let running = |host: &Host| self.nodes[*host].state == HostState::Running;
         let mut named = BTreeSet::new();

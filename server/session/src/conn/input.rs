@@ -16,7 +16,8 @@ impl Conn {
     reader!(input: &[u8]);
     reader!(is_interrupted: bool);
 
-    /// Reads directly into a large argument that is arriving. Returns `None` if this is not possible.
+    /// Reads from the socket directly into a partially received large argument. Returns `None` if a direct read is not
+    /// possible, for example with TLS.
     pub fn receive_large(&mut self) -> Option<io::Result<Received>> {
         let large = self.large.as_mut()?;
         match &self.socket {
@@ -74,7 +75,7 @@ impl Conn {
         self.input.len() + self.large.as_ref().map_or(0, |large| large.total_bytes())
     }
 
-    /// Reads through `buffer` into the query buffer, for commands that run later.
+    /// Reads from the socket into the query buffer without running any commands. `buffer` is scratch space.
     pub fn read_ahead(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.socket.read(buffer).inspect(|&len| self.input.extend_from_slice(&buffer[..len]))
     }
@@ -103,7 +104,8 @@ impl Conn {
         self.large.is_some()
     }
 
-    /// Lends the large arguments to `run`, which returns whether their command has run. If not, they are kept.
+    /// Passes the large arguments to `run`, which returns whether it executed their command. If it did not, the
+    /// arguments are kept for the next attempt.
     pub fn consume_large(&mut self, run: impl FnOnce(&mut Conn, &LargeArguments) -> bool) -> bool {
         let Some(large) = self.large.take() else { return true };
         let has_run = run(self, &large.whole);
@@ -111,7 +113,7 @@ impl Conn {
         has_run
     }
 
-    /// Keeps the state of parsing an incomplete command, until [`Conn::resume_parsing`].
+    /// Saves the parser state of an incomplete command for [`Conn::resume_parsing`].
     pub fn suspend_parsing(&mut self, progress: RequestParser) {
         self.progress = Some(Box::new(progress));
     }

@@ -23,31 +23,31 @@ impl Conn {
         &mut self.output
     }
 
-    /// Lets `append` add a message that depends on the session.
+    /// Calls `append` with both the session and the output buffer, to queue a message that depends on session state.
     #[inline]
     pub fn push(&mut self, append: impl FnOnce(&mut Session, &mut Output)) {
         append(&mut self.session, &mut self.output);
     }
 
-    /// Whether output waits for the AOF or a commit.
+    /// Whether any output is being held back for an AOF write or a commit.
     #[inline]
     pub fn is_held(&self) -> bool {
         self.held_until > 0 || !self.uncommitted.is_empty()
     }
 
-    /// Holds all output until the AOF has the log up to `offset`.
+    /// Holds back all output until the AOF contains the write log up to `offset`.
     #[inline]
     pub fn hold_for_disk(&mut self, offset: u64) {
         self.held_until = offset;
     }
 
-    /// Lowers the AOF offset that the output waits for to at most `offset`.
+    /// Caps the pending AOF wait at `offset`, so that the output does not wait for any later writes.
     #[inline]
     pub fn release_beyond(&mut self, offset: u64) {
         self.held_until = self.held_until.min(offset);
     }
 
-    /// Clamps the connection's log offsets to `offset`, at which the log has restarted.
+    /// Clamps the connection's write log offsets after the log has been reset to `offset`.
     pub fn forget_offsets(&mut self, offset: u64) {
         self.release_beyond(offset);
         self.session.last_write_offset = self.session.last_write_offset.min(offset);
@@ -64,12 +64,13 @@ impl Conn {
         mem::take(&mut self.session.ticket)
     }
 
-    /// Releases the output of the first ticket.
+    /// Releases the output that was waiting for the oldest ticket, which is now committed.
     pub fn note_commit(&mut self) {
         self.uncommitted.release_first();
     }
 
-    /// Replaces the uncommitted output by one error. Ends the connection, because the number of replaced replies is unknown.
+    /// Replaces all uncommitted output with a single error. The connection closes after that reply, because the number
+    /// of discarded replies is unknown, so the client could not match later replies to its commands.
     pub fn give_up_commits(&mut self) {
         let mut kept = Vec::new();
         // Writing to a `Vec` cannot fail.
@@ -90,8 +91,8 @@ impl Conn {
         self.soft_limit_since_ms = None;
     }
 
-    /// Sends up to `max_bytes` of the output and the new `replies`, but nothing uncommitted. Keeps the rest. Returns how many
-    /// bytes the socket has accepted.
+    /// Sends up to `max_bytes` of the buffered output followed by `replies`, stopping before any uncommitted output.
+    /// Buffers the rest, and returns the number of bytes written to the socket.
     #[inline]
     pub fn send(&mut self, replies: &mut Vec<u8>, max_bytes: usize, now_ms: i64) -> io::Result<usize> {
         debug_assert!(self.held_until == 0, "output leaves before its writes are in the AOF");
@@ -99,7 +100,7 @@ impl Conn {
         self.session.has_queued_output = !self.output.is_empty();
         self.uncommitted.note_sent(written);
         self.session.totals.out_bytes += written as u64;
-        // For the master, idle time measures only incoming traffic.
+        // Sending resets the idle timer, except on the connection to the master, where only incoming traffic counts.
         if written > 0 && !self.is_master() {
             self.note_use(now_ms);
         }
@@ -124,7 +125,7 @@ impl Conn {
         Ok(written)
     }
 
-    /// Whether the socket has accepted everything.
+    /// Whether all output has been written to the socket.
     #[inline]
     pub fn is_sent(&self) -> bool {
         self.output.is_empty() && !self.socket.has_unsent()

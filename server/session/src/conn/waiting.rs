@@ -11,7 +11,7 @@ pub struct WaitState {
     pub deadline_ms: Option<i64>,
     /// Counts the client as delayed ([`Wait::Delayed`]).
     _delay: Option<DelayGuard>,
-    /// The reply to a wrong password ([`Wait::LoginFailed`]).
+    /// The delayed error reply to a failed login ([`Wait::LoginFailed`]).
     pub late_reply: Vec<u8>,
     /// Whether the client is registered in its IO thread's wait lists.
     is_watched: bool,
@@ -64,14 +64,14 @@ impl Conn {
         std::mem::replace(&mut waiting.is_watched, is_watched) != is_watched
     }
 
-    /// Lets a wait for replicas time out at its next check.
+    /// If the client is waiting for replicas, forces that wait to time out at the next check.
     pub fn expire_wait(&mut self) {
         if let Some(WaitState { wait: Wait::Replicas { deadline_ms, .. }, .. }) = &mut self.waiting {
             *deadline_ms = Some(0);
         }
     }
 
-    /// Marks the wait as answered, so that only the reply that the caller is about to post can end it.
+    /// Marks the wait as answered. The caller must then post the reply; nothing else can end the wait.
     pub fn answer_wait(&mut self) {
         if let Some(waiting) = &mut self.waiting {
             waiting.wait = Wait::Answered;

@@ -38,7 +38,8 @@ impl Session {
         self.totals.slow_micros += micros;
     }
 
-    /// Ends the effect of ASKING after one command or one transaction, because a client can send ASKING and then MULTI.
+    /// Clears ASKING once the command after it has run. If that command is MULTI, ASKING lasts until the transaction
+    /// ends.
     #[cold]
     pub fn end_asking(&mut self) {
         if !self.last_command_has(Flags::STARTS_ASKING) && self.multi.is_none() {
@@ -46,7 +47,8 @@ impl Session {
         }
     }
 
-    /// Ends a command whose reply begins at `start`. A command that waits ends when it gets its reply.
+    /// Finishes a command whose reply begins at offset `start` of `out`. For a blocked or waiting command, this is
+    /// called once the reply is available.
     #[inline]
     pub fn end_command(&mut self, out: &mut Vec<u8>, start: usize) {
         self.settle_reply(out, start);
@@ -81,7 +83,7 @@ impl Session {
         }
     }
 
-    /// Removes a reply that the client does not want (CLIENT REPLY).
+    /// Discards the reply at offset `start` of `out` if CLIENT REPLY OFF or SKIP suppresses it.
     #[inline]
     pub fn settle_reply(&mut self, out: &mut Vec<u8>, start: usize) {
         if self.is_any(SKIPS.union(SessionFlags::REPLY_OFF)) {

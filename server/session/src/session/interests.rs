@@ -43,7 +43,7 @@ impl Session {
         self.multi = Some(multi);
     }
 
-    /// Adds a key of the selected database to the watched ones.
+    /// Records a watched key in the selected database.
     pub fn watch(&mut self, key: &[u8]) {
         self.watched.push((self.db, key.into()));
     }
@@ -58,7 +58,7 @@ impl Session {
         self.watch_broken.load(Ordering::Acquire)
     }
 
-    /// Ends the WATCH of all keys, and returns them. The old flag has no effect afterwards.
+    /// Unwatches all keys and returns them. Flags previously returned by `watch_flag` no longer affect the session.
     #[inline]
     pub fn unwatch(&mut self) -> Vec<(usize, Box<[u8]>)> {
         if !self.watched.is_empty() || self.is_watch_broken() {
@@ -71,7 +71,7 @@ impl Session {
         self.subscriptions().is_some_and(|own| own.of(space).contains(name))
     }
 
-    /// Adds a subscription. The session holds one reference to `counter` while it has any.
+    /// Adds a subscription. The session holds one reference to `counter` for as long as it has subscriptions.
     pub fn subscribe(&mut self, space: SubscriptionKind, name: Arc<[u8]>, counter: &Arc<()>) {
         self.flags.insert(SessionFlags::SUBSCRIBED);
         let own = self.subscriptions.get_or_insert_with(|| Box::new(Subscriptions::new(counter.clone())));
@@ -103,7 +103,8 @@ impl Session {
         self.tracking.take()
     }
 
-    /// Notes that the client `target` has disconnected. Returns whether this client redirects its invalidations there.
+    /// Records that client `target` has disconnected. Returns whether this session redirects its invalidations to
+    /// `target`.
     pub fn break_redirect(&mut self, target: u64) -> bool {
         let Some(options) = &mut self.tracking else { return false };
         let is_target = options.redirect.is_some_and(|(client, _)| client == target);

@@ -1,4 +1,4 @@
-//! The user of a session, and the flags that follow from its rules.
+//! Authentication: a session's ACL user, and the session flags derived from that user's rules.
 
 use super::{Session, SessionFlags};
 use crate::request::ConnRequest;
@@ -34,14 +34,14 @@ impl Session {
         self.ask(ConnRequest::UserChanged);
     }
 
-    /// Returns this session with a user's permissions, for ACL checks without a connection. It does not count toward
-    /// the user's limits.
+    /// Returns this session with `user`'s permissions, for ACL checks without a connection. The session does not count
+    /// toward the user's limits.
     pub fn acting_as(self, user: Arc<User>) -> Session {
         Session { user: Some(user), ..self }
     }
 
-    /// Returns whether a connection above `maxclients` may stay open, which requires an administrator. Any other is
-    /// closed after its reply.
+    /// Returns whether a connection accepted above `maxclients` may stay open. Only an authenticated administrator may
+    /// stay; any other client is closed after its reply.
     pub fn claim_reserved(&mut self) -> bool {
         self.flags.remove(SessionFlags::RESERVED);
         let may_stay =
@@ -59,7 +59,7 @@ impl Session {
         !self.is(SessionFlags::AUTHENTICATED) && !self.must_obey()
     }
 
-    /// CLIENT SETNAME. The name decides whether the client counts as a Sentinel, or as monitoring.
+    /// Handles CLIENT SETNAME. The name determines whether the client is treated as a Sentinel or a monitoring tool.
     pub fn rename(&mut self, name: String, stats: &Stats) {
         self.name = name;
         self.recognize_sentinel();
@@ -67,7 +67,7 @@ impl Session {
         self.monitoring_token = is_monitoring.then(|| stats.monitoring_clients.clone());
     }
 
-    /// Stops treating the client as a Sentinel, whatever its name is.
+    /// Stops treating the client as a Sentinel, regardless of its name.
     pub fn deny_sentinel(&mut self) {
         self.flags.insert(SessionFlags::NO_SENTINEL);
         self.recognize_sentinel();
@@ -85,7 +85,7 @@ impl Session {
         !(rules.is_on && (rules.needs_no_password || is_accepted))
     }
 
-    /// Updates [`SessionFlags::SENTINEL`] after a change of the name, the user or its rules.
+    /// Updates [`SessionFlags::SENTINEL`] after the client name, the user or the user's ACL rules have changed.
     fn recognize_sentinel(&mut self) {
         let has_name = self.name.starts_with("sentinel-")
             && (self.name.ends_with("-cmd") || self.name.ends_with("-pubsub"));
@@ -100,7 +100,7 @@ impl Session {
         Some(os::link_endpoints(self.peer.parse().ok()?, self.local.parse().ok()?))
     }
 
-    /// Returns the user account that the current command is charged to, if any.
+    /// Returns the per-user usage counters that the current command is charged to, if any.
     #[inline]
     pub fn metered_usage(&self) -> Option<&std::sync::Arc<acl::Usage>> {
         let is_exempt = self.is(SessionFlags::LIMITED.union(SessionFlags::BETWEEN_NODES));

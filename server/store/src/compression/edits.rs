@@ -14,10 +14,11 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 
 const PLAIN_MS: i64 = 1000;
-/// On a full node, the budget is this fraction of the memory limit, up to [`MAX_OVERSHOOT_BYTES`].
+/// On a node at its memory limit, the budget is the limit divided by this value, capped at [`MAX_OVERSHOOT_BYTES`].
 const OVERSHOOT_DIVISOR: u64 = 16;
 const MAX_OVERSHOOT_BYTES: u64 = 64 << 20;
-/// Free memory raises the budget up to this size. The `compression` thread must be able to catch up before writes need that memory.
+/// The maximum budget, however much memory is free. The cap lets the `compression` thread catch up before writes need
+/// the memory.
 const MAX_BUDGET_BYTES: u64 = 256 << 20;
 
 fn budget_bytes(limit_bytes: u64, used_bytes: u64) -> u64 {
@@ -67,7 +68,8 @@ impl EditedStrings {
 }
 
 impl Dataset {
-    /// Runs an edit of the string in `entry`, and ensures that it is compressed afterward. Requires: compression is on.
+    /// Applies `edit` to the string in `entry`, and arranges for it to be compressed afterward. Requires: compression
+    /// is on.
     #[inline(never)]
     pub(crate) fn edit_and_compress<R>(
         &self,

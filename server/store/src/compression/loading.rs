@@ -17,16 +17,17 @@ use threads::Loading;
 
 /// The number of keys or commands that are loaded between two checks for compression work.
 const ITEMS_PER_CHECK: u32 = 16;
-/// How long the loader may spend on a conversion at each check. This and `REPLICA_TIMEOUT` are short because a master
-/// disconnects a replica that stops reading, or is slow to acknowledge after loading.
+/// How long the loader may spend on a conversion at each check. Both this limit and `REPLICA_TIMEOUT` are short,
+/// because a master disconnects a replica that stops reading or is slow to acknowledge after loading.
 const LOADER_TIME_SLICE: Duration = Duration::from_millis(10);
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum LoadedItem {
-    /// A key of an RDB file.
+    /// A key from an RDB file.
     Key,
-    /// A command of an AOF. It may have been appended by a server that saves no dictionary.
+    /// A command from an AOF. The loaded dictionary may not suit it, because it may have been appended by a server that
+    /// does not save dictionaries.
     Command,
 }
 
@@ -51,7 +52,8 @@ impl CompressionWorker<'_> {
 }
 
 impl Dataset {
-    /// Must be called for each dictionary in the files that are loaded into `keyspace`.
+    /// Adopts a saved dictionary, unless the current one is better. Must be called for each dictionary in the files
+    /// being loaded into `keyspace`.
     pub fn load_dictionary(&self, keyspace: &Keyspace, dictionary: DictionaryContent) {
         if keyspace.compression().is_on() {
             let mut guard = self.compression_state_of(keyspace);
@@ -95,7 +97,8 @@ impl Dataset {
             .review(DictionaryPreference::Current, || ());
     }
 
-    /// Finishes the work that must be done before commands may evict the loaded keys.
+    /// Finishes the compression work for a loaded dataset. Must run before commands are allowed to evict the loaded
+    /// keys.
     pub fn finish_compressing_loaded(&self, keyspace: &Keyspace) {
         if !keyspace.compression().is_on() {
             return;

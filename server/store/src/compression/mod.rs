@@ -39,9 +39,9 @@ pub struct CompressionWork {
     state: Mutex<Option<CompressionState>>,
     /// The state for a dataset that a replica is loading alongside its current one.
     staged: Mutex<Option<CompressionState>>,
-    /// Has its own lock, because `state` is locked throughout a review.
+    /// The status that commands read. It has its own lock, because `state` stays locked throughout a review.
     status: Mutex<Option<Status>>,
-    /// A client waits until the status changes or memory is freed.
+    /// Whether any client is waiting for compression to free memory or run out of work.
     has_waiters: AtomicBool,
     bell: WakeSignal,
     edits: edits::EditedStrings,
@@ -77,9 +77,9 @@ struct CompressionState {
     /// Some keys may predate compression. This forces a conversion, because a sample can miss the keys that benefit
     /// most.
     has_unvisited_keys: bool,
-    /// The consecutive steps of the conversion after which memory was still above the limit.
+    /// The number of consecutive conversion steps that ended with memory usage above the limit.
     steps_over_limit: usize,
-    /// The last dictionary in the files that are being loaded.
+    /// The most recent dictionary read from the files being loaded.
     loaded_dictionary: Option<DictionaryContent>,
     rng: fastrand::Rng,
 }
@@ -189,7 +189,7 @@ impl Dataset {
         Metrics { now_ms, used_bytes, limit_bytes, keys: keyspace.len(), changes: self.changes() }
     }
 
-    /// Applies `value-compression`. The `memory` thread starts the `compression` thread.
+    /// Applies the `value-compression` setting. Starting the `compression` thread is left to the `memory` thread.
     pub fn set_compression(&self, is_on: bool) {
         self.keyspace.compression().set_on(is_on);
         self.limits.request_plan();
@@ -202,7 +202,7 @@ impl Dataset {
         }
     }
 
-    /// The `compression` thread. Runs until the process ends.
+    /// The main loop of the `compression` thread. Never returns.
     pub fn run_compression(&self) {
         os::memory::use_own_counter();
         let compression = self.keyspace.compression();
@@ -263,8 +263,8 @@ impl Dataset {
             return staged.lock();
         }
         let mut guard = state.lock();
-        // Loading has ended. Adopt the staged state if its dataset has replaced this one, and discard it if the load
-        // failed.
+        // Once loading has ended, adopt the staged state if the loaded dataset has replaced the old one. If the load
+        // failed, discard the staged state.
         if self.loading.get() == Loading::No
             && let Some(staged) = staged.lock().take()
             && staged.generation == keyspace.compression().generation()
@@ -274,8 +274,8 @@ impl Dataset {
         guard
     }
 
-    /// Whether memory usage exceeds `maxmemory` or the limit derived from the container's. Ignores the extra memory
-    /// allowed during a restore.
+    /// Whether memory usage exceeds `maxmemory` or the limit derived from the container's memory limit. Ignores the
+    /// extra memory allowed during a restore.
     pub fn exceeds_memory_limit(&self) -> bool {
         exceeds(self.certainly_counted_bytes(), self.config.settings().maxmemory_bytes)
             || self.lacks_room_for(0)
@@ -296,7 +296,8 @@ impl Dataset {
         }
     }
 
-    /// Whether a write must wait for compression to free memory. If so, the IO threads are woken when this changes.
+    /// Whether a write must wait for compression to free memory. If so, arranges for the IO threads to be woken when
+    /// the wait is over.
     pub fn must_await_compression(&self) -> bool {
         let must_wait = self.exceeds_memory_limit() && self.is_compression_pending();
         if must_wait && !self.compression.has_waiters.swap(true, Relaxed) {

@@ -26,7 +26,7 @@ const MAX_AGE_MS: i64 = 24 * 3600 * 1000;
 pub(super) struct Metrics {
     pub now_ms: i64,
     pub used_bytes: u64,
-    /// The smallest of `maxmemory` and the memory of the container or machine.
+    /// The smallest of `maxmemory`, the container's memory limit and the machine's physical memory.
     pub limit_bytes: u64,
     pub keys: usize,
     pub changes: u64,
@@ -72,8 +72,8 @@ impl Schedule {
         self.changes(now) > 0
     }
 
-    /// Returns the number of changes since the last review. Also compares key counts, because loading does not count as
-    /// changes.
+    /// Returns the number of changes since the last review. Also compares key counts, because loading keys does not
+    /// increment the change counter.
     fn changes(&self, now: &Metrics) -> u64 {
         now.changes.abs_diff(self.last.changes).max(now.keys.abs_diff(self.last.keys) as u64)
     }
@@ -90,7 +90,7 @@ impl Schedule {
         }
     }
 
-    /// Returns the kind of review that is due.
+    /// If a review is due, returns whether it should prefer the current dictionary or a new one.
     pub(super) fn due(&self, now: &Metrics) -> Option<DictionaryPreference> {
         if now.now_ms >= self.renew_at_ms {
             return Some(DictionaryPreference::New);

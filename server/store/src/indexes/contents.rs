@@ -20,8 +20,8 @@ const TIMEOUT: Duration = Duration::from_millis(10);
 const BATCH: usize = 32;
 /// A batch also ends when its total [`Document::growth_bytes`] exceeds this.
 const BATCH_BYTES: usize = 256 << 10;
-/// The number of bytes that one merge step reads, which takes a few milliseconds. Also the largest merge that a search
-/// performs.
+/// The number of input bytes per merge step, which is a few milliseconds of work. It is also the size limit for merges
+/// that a search performs itself.
 const MERGE_STEP_BYTES: usize = 256 << 10;
 /// The maximum size of a merge step. Steps grow after large documents, so that merging keeps up.
 const MERGE_STEP_MAX_BYTES: usize = 8 << 20;
@@ -38,8 +38,8 @@ pub struct IndexContents {
     may_merge: AtomicBool,
     /// The total [`Document::growth_bytes`] applied since the last merge step.
     unmerged_bytes: AtomicUsize,
-    /// How background CPU time is split among writers: merges by each writer's indexing time, and graph updates by its
-    /// number of changed vectors.
+    /// The weights for charging background CPU time to users. Merges are weighted by each user's indexing time, and
+    /// vector graph updates by the number of vectors that the user changed.
     merge_shares: CostShares,
     graph_shares: CostShares,
     pub(crate) queue: Mutex<Queue>,
@@ -140,12 +140,12 @@ impl IndexContents {
         self.queue.lock().is_stale(key)
     }
 
-    /// Returns the number of changes so far.
+    /// Returns the total number of changes ever queued or deferred for this index.
     pub fn changes(&self) -> u64 {
         self.queue.lock().pushed()
     }
 
-    /// Adds a change. Returns whether it is the only pending one.
+    /// Queues a change. Returns whether it is the only change in the queue.
     pub(crate) fn push(
         &self,
         key: Key,
@@ -172,8 +172,8 @@ impl IndexContents {
         self.index.lock().clone()
     }
 
-    /// Applies one batch of the first `count` changes, or waits briefly if another thread is doing so. Returns whether
-    /// any were pending.
+    /// Applies one batch of the pending changes with sequence numbers up to `count`, or waits briefly if another thread
+    /// is applying changes. Returns whether any such changes were pending.
     pub fn apply_some(&self, count: u64) -> bool {
         if !self.queue.lock().has_pending(count) {
             return false;
@@ -247,7 +247,7 @@ impl IndexContents {
         budget == 0
     }
 
-    /// Adds one vector to its graph, or removes one. Returns whether there was any such work.
+    /// Links one vector into its graph, or removes a deleted vector from it. Returns whether there was any such work.
     pub fn update_graph(&self) -> bool {
         let has_work = || self.unlinked_vectors() > 0 || self.orphan_bytes.load(Relaxed) > 0;
         let has_worked = has_work() && self.graph_shares.charge(|| self.change(Index::update_graph));
@@ -257,7 +257,7 @@ impl IndexContents {
         has_worked
     }
 
-    /// Does a step of the work that frees [`IndexContents::garbage_bytes`]. Returns false if there is none.
+    /// Runs one step toward freeing [`IndexContents::garbage_bytes`]. Returns false if there was nothing to do.
     pub(crate) fn free_some(&self) -> bool {
         self.apply_some(u64::MAX)
             | (self.orphan_bytes.load(Relaxed) > 0 && self.update_graph())

@@ -102,7 +102,7 @@ impl Stopwatch<'_> {
         }
     }
 
-    /// Charges the last payer, and returns the CPU time of the thread.
+    /// Charges the elapsed time to the current user, if any. Returns the thread's total CPU time in nanoseconds.
     pub(super) fn stop(&mut self) -> u64 {
         let now = clock::thread_cpu_nanos();
         if let Some((payer, before)) = self.running.take() {

@@ -7,7 +7,7 @@ use os::work_memory::{MemoryCharge, QUEUED};
 use std::io;
 use std::sync::Arc;
 
-/// The graphs from a loaded file, kept until the indexes have scanned its keys.
+/// The graphs from a loaded file, kept until the indexes have scanned the file's keys.
 pub(super) struct LoadedGraphs {
     parts: Vec<Vec<u8>>,
     _charge: MemoryCharge,
@@ -28,7 +28,7 @@ impl Indexes {
         self.loaded_graphs.lock().is_some()
     }
 
-    /// Calls `write` with each part of each graph.
+    /// Serializes all graphs, calling `write` with each chunk.
     pub fn save_graphs(&self, mut write: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         // If loaded graphs have not been restored yet, write them back unchanged. This happens when a replica rewrites
         // its AOF right after a full sync.

@@ -58,7 +58,7 @@ impl Journal {
     }
 }
 
-/// A reader of a journal.
+/// A journal reader, which tracks the keys written since it was created.
 pub struct WrittenKeys<'a> {
     journal: &'a Journal,
     /// The [`Entries::count`] at the last read, and the key hashes seen so far.
@@ -90,7 +90,8 @@ impl Drop for WrittenKeys<'_> {
         let mut entries = self.journal.0.lock();
         entries.readers -= 1;
         if entries.readers == 0 {
-            // Writers allocated this buffer as data memory, so it must not be freed as search memory.
+            // Account for this deallocation as data memory rather than search memory, to match how writers allocated
+            // the buffer.
             os::memory::as_data(|| entries.hashes = VecDeque::new());
             entries.memory.set(0);
         }

@@ -7,7 +7,7 @@ use search::Definition;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Where the scan of the existing keys continues.
+/// The position at which the scan of existing keys resumes.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ScanPosition {
     pub slot: usize,
@@ -17,7 +17,8 @@ pub(crate) struct ScanPosition {
 /// Why an index reads the existing keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ScanReason {
-    /// A command has created or altered the index. This kind of scan stops at `maxmemory`.
+    /// A command has created or altered the index. This kind of scan pauses while memory is full and eviction is not
+    /// allowed.
     New,
     /// The keys have been loaded or replaced.
     Again,
@@ -29,11 +30,12 @@ pub struct LiveIndex {
     pub version: u64,
     pub(super) last_use: super::temporary::LastUse,
     contents: Arc<IndexContents>,
-    /// `None` after the scan.
+    /// The scan's position, or `None` if no scan is in progress.
     pub(crate) scan: Mutex<Option<ScanPosition>>,
     /// Whether the index's scan is a [`ScanReason::New`].
     pub(crate) is_new: bool,
-    /// The number of fields that were complete before FT.ALTER. Searches of these need not wait for the scan.
+    /// The number of fields that were fully indexed before FT.ALTER. Searches that use only these fields need not wait
+    /// for the scan.
     pub old_fields: Option<usize>,
 }
 
@@ -81,7 +83,7 @@ impl LiveIndex {
         !self.is_new && self.scan.lock().is_some() || self.stale_keys() > 0
     }
 
-    /// Returns the share of the slots whose existing keys have been scanned.
+    /// Returns the scan's progress as a fraction of all slots, from 0 to 1.
     pub fn scanned(&self) -> f64 {
         self.scan.lock().map_or(1.0, |position| position.slot as f64 / SLOT_COUNT as f64)
     }

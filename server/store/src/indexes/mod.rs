@@ -8,7 +8,8 @@
 //!
 //! *Stale keys* are changed keys whose indexing was deferred because the queue was full.
 //!
-//! **Invariant:** a thread that holds an index's lock never waits for the exclusive-access gate or for a slot lock.
+//! **Invariant:** a thread that holds an index's lock never waits for a slot lock, or for the locks that control
+//! exclusive access (the `Gate`).
 
 mod contents;
 mod cost;
@@ -120,7 +121,7 @@ impl IndexSet {
         self.live.values()
     }
 
-    /// Finds an index by its own name.
+    /// Finds an index by name, ignoring aliases.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<LiveIndex>> {
         self.live.get(name)
     }
@@ -201,8 +202,8 @@ impl Indexes {
         }
     }
 
-    /// Merges the newer records from `other`, and returns them. `scan` chooses the scan for each new definition, given
-    /// the index that it replaces.
+    /// Adopts the catalog records in `other` that are newer than the local ones, and returns the adopted records.
+    /// `scan` receives each new definition and the index that it replaces, and returns the kind of scan needed, if any.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
     pub(crate) fn merge(
@@ -297,7 +298,7 @@ impl Indexes {
         }
     }
 
-    /// Makes the current thread the one that is unparked when there is work.
+    /// Registers the current thread as the indexer, so that it is unparked when there is work.
     pub fn become_indexer(&self) {
         let _ = self.indexer.set(std::thread::current());
     }

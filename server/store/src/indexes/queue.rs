@@ -15,7 +15,7 @@ const LARGE_BYTES: usize = 256 << 10;
 /// The number of recently applied large documents to remember. If one of them changes again, only its increase in size
 /// counts as pending work. That is an underestimate if the change introduces new words.
 const RECENT: usize = 4;
-/// The cost of a removal, as the [`Document::growth_bytes`] of a change that takes equally long.
+/// The CPU cost of a removal, expressed as the equivalent [`Document::growth_bytes`].
 const REMOVAL_BYTES: usize = 1024;
 /// An index is behind once its pending [`Document::growth_bytes`] exceed this, which is a few milliseconds of work.
 pub(crate) const BEHIND_BYTES: usize = 768 << 10;
@@ -24,7 +24,8 @@ const KEPT_CHANGES: usize = 1024;
 
 /// An upper estimate of the memory that all indexes need for their pending changes.
 pub(crate) static GROWTH: Account = Account::new();
-/// The memory that pending removals and the indexer will free. Also included in [`QUEUED`].
+/// The memory that will be freed once the indexer has processed all pending removals and cleanup. Also included in
+/// [`QUEUED`].
 pub(crate) static GARBAGE: Account = Account::new();
 
 pub(super) type Key = Arc<[u8]>;
@@ -36,12 +37,12 @@ pub(super) struct IndexSize {
     pub bytes: usize,
     /// The part of `bytes` that belongs to removed documents.
     pub removed_bytes: usize,
-    /// The part of `removed_bytes` that the indexer frees without further removals.
+    /// The part of `removed_bytes` that the indexer will free even if no more documents are removed.
     pub due_bytes: usize,
 }
 
-/// An index's pending changes. It holds at most one per key, so its length is bounded by the index's current or future
-/// size.
+/// An index's pending changes. The queue holds at most one change per key, so its length is bounded by the number of
+/// keys that are, or are about to be, in the index.
 pub(crate) struct Queue {
     /// Each key's new document (`None` for a removal), its contribution to `growth`, and the user to charge.
     pending: HashMap<Key, (Option<Document>, usize, ChargedUser)>,
@@ -49,11 +50,11 @@ pub(crate) struct Queue {
     order: VecDeque<(u64, Key)>,
     /// The sequence number of the oldest change that has been popped but not yet applied.
     taken: Option<u64>,
-    /// The number of changes so far.
+    /// The total number of changes pushed or deferred, which is also the latest sequence number.
     pushed: u64,
     expiries: BTreeSet<(i64, Key)>,
     expiry_of: HashMap<Key, i64>,
-    /// The number of pending removals, and of those that were taken since `size` was measured.
+    /// The number of pending removals. `taken_removals` counts those popped since `size` was measured.
     removals: usize,
     taken_removals: usize,
     /// The memory of the keys of pending removals.
@@ -68,7 +69,7 @@ pub(crate) struct Queue {
     garbage: MemoryCharge,
     growth: MemoryCharge,
     stale: StaleKeys,
-    /// The large documents that were applied last, with their [`Document::growth_bytes`].
+    /// The most recently applied large documents, with their [`Document::growth_bytes`].
     recent: VecDeque<(Key, usize)>,
 }
 
@@ -142,7 +143,7 @@ impl Queue {
         self.growth.set(self.growth.bytes() - growth_bytes);
     }
 
-    /// Takes the oldest change, if it is one of the first `count`.
+    /// Pops the oldest change if its sequence number is at most `count`.
     pub(super) fn pop(&mut self, count: u64) -> Option<(Key, Option<Document>, ChargedUser)> {
         self.order.front().filter(|(number, _)| *number <= count)?;
         let (number, key) = self.order.pop_front()?;
@@ -167,12 +168,12 @@ impl Queue {
         self.taken = None;
     }
 
-    /// Whether one of the first `count` changes is pending.
+    /// Whether any change with a sequence number up to `count` has yet to be applied.
     pub(crate) fn has_pending(&self, count: u64) -> bool {
         self.taken.or(self.order.front().map(|(number, _)| *number)).is_some_and(|number| number <= count)
     }
 
-    /// Returns a measure of the time that the pending changes will take.
+    /// Estimates the work needed to apply the pending changes, in units of `Document::growth_bytes`.
     pub(crate) fn work_bytes(&self) -> usize {
         self.growth.bytes() + self.removals * REMOVAL_BYTES
     }
@@ -182,7 +183,7 @@ impl Queue {
     }
 
     /// Marks a changed key as *stale*, to be read and indexed later, if the queue is full or other keys are already
-    /// stale. Returns whether it did.
+    /// stale. Returns whether the key was marked.
     pub(super) fn defer(&mut self, key: &[u8]) -> bool {
         if !self.is_behind() && self.stale.len() == 0 {
             return false;
@@ -218,7 +219,7 @@ impl Queue {
         self.pushed
     }
 
-    /// Returns the key that expires first, with its time.
+    /// Returns the earliest expiry time and its key.
     pub(crate) fn first_expiry(&self) -> Option<(i64, Key)> {
         self.expiries.first().cloned()
     }
@@ -228,7 +229,7 @@ impl Queue {
         self.estimate_garbage();
     }
 
-    /// Returns the table memory that will be freed when the queue empties.
+    /// Returns the number of bytes that `pending` and `order` will release when the queue empties.
     fn transient_table_bytes(&self) -> usize {
         if self.order.capacity() <= KEPT_CHANGES {
             return 0;
@@ -243,8 +244,8 @@ impl Queue {
         let each = bytes.saturating_sub(removed_bytes) / documents.max(1);
         let pending_bytes =
             (self.removals + self.taken_removals).min(documents) * each + self.removal_key_bytes;
-        // A queued removal can use more memory than the key did. If that counted toward `maxmemory`, each eviction
-        // would cause another.
+        // Exclude queued removals from `maxmemory`. A queued removal can use more memory than the key did, so counting
+        // it would make each eviction cause another.
         self.deleted.set(removed_bytes + pending_bytes + self.transient_table_bytes());
         self.garbage.set(due_bytes + pending_bytes);
     }

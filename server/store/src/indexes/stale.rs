@@ -1,5 +1,5 @@
-//! Stale keys: keys that replication or a migration changed faster than an index could keep up. The index rereads them
-//! later.
+//! Stale keys: keys that replication or a migration changed while an index was too far behind to queue their values.
+//! The index rereads them later.
 
 use super::queue::{Key, memory_bytes_of};
 use foldhash::HashMap;
@@ -75,8 +75,8 @@ impl StaleKeys {
         self.memory.set(self.key_bytes + self.len() * TREE_BYTES + table_bytes);
     }
 
-    /// Finds the first wanted slot at or after `from` with a key that was stale as of `mark`, and returns its oldest
-    /// such key.
+    /// Returns the oldest stale key in the first eligible slot at or after `from`. A slot is eligible if `is_wanted`
+    /// accepts it and it has a key that was stale as of `mark`.
     pub(super) fn first(
         &self,
         mut from: usize,

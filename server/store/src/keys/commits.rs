@@ -3,7 +3,7 @@
 use super::Keys;
 
 impl Keys<'_> {
-    /// Appends the effects so far to the log. Returns the offset after them.
+    /// Appends the buffered commands to the write log. Returns the log offset after them, or `None` if there were none.
     #[inline]
     pub fn append_to_log(&mut self) -> Option<u64> {
         let end = self.effects.append_to(&self.data.log)?;

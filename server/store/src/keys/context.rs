@@ -26,7 +26,7 @@ impl Keys<'_> {
         self.effects
     }
 
-    /// Returns the number of changes of the command or transaction so far.
+    /// Returns the number of changes that the command or transaction has made so far.
     #[inline]
     pub fn changes(&self) -> u64 {
         self.effects.dirty

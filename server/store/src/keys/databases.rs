@@ -24,7 +24,8 @@ impl Keys<'_> {
         if self.data.watches.is_any() {
             self.expire_watched(&[a, b]);
         }
-        // Clients cache keys by name only, so the swap must invalidate all of them. Redis does not do this.
+        // Client-side caching identifies keys by name, without the database, so the swap must invalidate all cached
+        // keys. Redis omits this invalidation.
         self.record_databases(proof, &[a, b], Change::Emptying);
         self.data.keyspace.swap(a, b);
         self.record_databases(proof, &[a, b], Change::Filled { now_ms: self.rules.now_ms });
@@ -37,8 +38,8 @@ impl Keys<'_> {
         }
     }
 
-    /// Removes expired keys from all `dbs` if a client watches them in one of the databases. Otherwise SWAPDB
-    /// would count as a change of a key that does not exist.
+    /// For each key watched in any of `dbs`, deletes its expired entries from all of `dbs`. Otherwise, SWAPDB would
+    /// break a WATCH on a key that logically exists neither before nor after the swap.
     fn expire_watched(&mut self, dbs: &[usize]) {
         let mut watched: Vec<Box<[u8]>> = Vec::new();
         for db in dbs.iter().map(|&db| database(self.data, db)) {

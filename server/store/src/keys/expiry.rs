@@ -1,4 +1,4 @@
-//! Expired keys: a master removes them when a command reads them, a replica only hides them.
+//! Lazy expiry: a master deletes an expired key when a command accesses it, while a replica only hides the key.
 
 use super::hashes::has_overdue_fields;
 use crate::Keys;
@@ -12,7 +12,7 @@ impl Keys<'_> {
         slot.expires() == 0 && !slot.has_timed() || self.check_expiry_of(key)
     }
 
-    /// Does the work of [`Keys::check_expiry`], for a slot with keys or fields that expire.
+    /// The slow path of [`Keys::check_expiry`], for a slot with keys or fields that expire.
     fn check_expiry_of(&mut self, key: &[u8]) -> bool {
         let rules = self.rules;
         if rules.ignores_expiry {
@@ -36,8 +36,8 @@ impl Keys<'_> {
         self.data.remove_expired(slot, key, self.effects);
     }
 
-    /// Remembers a key with an expiry that was written by a client of this replica. The master does not know
-    /// it, so this node must remove the key itself.
+    /// On a writable replica, records that a local client has set an expiry on `key`. The master is unaware of that
+    /// expiry, so the replica must expire the key itself.
     #[inline]
     pub(super) fn note_own_expiry(&self, db: usize, key: &[u8]) {
         if !self.rules.removes_expired && !self.rules.ignores_expiry {

@@ -23,7 +23,7 @@ impl<'f> ChangedFields<'f> {
         self.count
     }
 
-    /// Returns the names for an event.
+    /// Returns the field names to list in the notification. Empty if notifications do not include field names.
     #[inline]
     pub fn names(&self) -> impl Iterator<Item = &'f [u8]> {
         self.names.iter().flatten().copied()

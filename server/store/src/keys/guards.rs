@@ -1,4 +1,4 @@
-//! The locked slots of a command.
+//! The slot locks held by a command.
 
 use super::slot_index::SlotIndex;
 use crate::{Dataset, Keys};
@@ -19,30 +19,34 @@ pub enum SlotGuards<'a> {
 pub struct Many<'a> {
     /// The guards, each with its [`partition`]. Sorted by database and slot, unless the index is [`Index::Added`].
     guards: Vec<(DbSlot, SlotGuard<'a>)>,
-    /// Finds a slot in `guards`, if there are many.
+    /// Speeds up lookups in `guards`. Built only when there are many keys.
     index: Option<Index>,
-    /// The index of the slot that all keys belong to, if that is known. Saves a search.
+    /// The index in `guards` of the slot that contains all keys currently being accessed, if known. Avoids a search per
+    /// access.
     focus: Option<usize>,
 }
 
-/// A lookup table from slots to guards. Both variants are boxed, because every command moves its [`SlotGuards`].
+/// A lookup table from slots to guards. Both variants are boxed to keep [`SlotGuards`] small, because every command
+/// moves it.
 enum Index {
     /// The slots were locked together.
     Sorted(Box<SlotIndex>),
-    /// The slots were locked one at a time, for example by a script. Maps each [`rank`] to its position.
+    /// The slots were locked one at a time, for example by a script. Maps each slot's [`rank`] to its index in
+    /// `guards`.
     Added(Box<HashMap<usize, usize>>),
 }
 
 /// With at least this many keys, slots are sorted and looked up with a [`SlotIndex`].
 const INDEXED_KEYS: usize = 32;
 
-/// Returns the position of a slot in the order in which slots are locked.
+/// Returns a slot's position in the global lock order.
 #[inline]
 fn rank((db, slot): DbSlot) -> usize {
     db * SLOT_COUNT + slot.index()
 }
 
-/// Returns the first slot of a slot's partition, which identifies it. All slots in a partition share one lock.
+/// Returns the partition that contains a slot. A partition is a group of slots that share one lock, and is identified
+/// by its first slot.
 #[inline]
 fn partition(data: &Dataset, (db, slot): DbSlot) -> DbSlot {
     (db, data.keyspace.partitions().first_slot(slot))
@@ -172,7 +176,7 @@ impl<'a> Many<'a> {
     ) -> &mut SlotGuard<'a> {
         let at = match self.focus {
             Some(at) => at,
-            // Only one slot is locked, and no other can be, so the key must be in it.
+            // Only one slot is locked and on-demand locking is off, so the key must be in that slot.
             None if on_demand.is_none() && self.guards.len() == 1 => 0,
             None => self.find_or_lock(data, on_demand, partition(data, (db, Slot::of(key)))),
         };
@@ -183,7 +187,8 @@ impl<'a> Many<'a> {
         &mut self.guards[at].1
     }
 
-    /// Returns the index of a slot, and locks it if necessary and allowed.
+    /// Returns a slot's index in `guards`, locking the slot first if necessary. Panics if that is necessary but
+    /// `on_demand` is `None`.
     fn find_or_lock(&mut self, data: &'a Dataset, on_demand: Option<bool>, place: DbSlot) -> usize {
         self.find(place).unwrap_or_else(|at| {
             let writes = on_demand.expect("the key's slot is not locked");
@@ -192,7 +197,7 @@ impl<'a> Many<'a> {
         })
     }
 
-    /// Returns the slot of `key` in database `db`, if it is locked.
+    /// Returns the guard for `key`'s slot in database `db`, if that slot is locked.
     pub(super) fn get(&self, data: &Dataset, db: usize, key: &[u8]) -> Option<&SlotGuard<'a>> {
         let at = match self.focus {
             Some(at) => at,
@@ -230,7 +235,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Returns the first slot of the locked partition, if it is the only one.
+    /// If exactly one partition is locked, returns its first slot.
     pub fn only_slot(&self) -> Option<Slot> {
         match &self.guards {
             SlotGuards::One(guard) => Some(guard.slot()),
@@ -248,7 +253,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Locks another slot, in any order.
+    /// Locks an additional slot, disregarding the lock order.
     ///
     /// Requires: no thread that holds `place` can wait for a slot that this command has locked. That would deadlock.
     pub fn lock_more(&mut self, place: DbSlot) {
@@ -259,8 +264,8 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Declares that all following keys are in `slot` of the current database, which is locked. `None` ends
-    /// this.
+    /// Declares that all keys accessed from now on are in `slot` of the current database, so that lookups need not
+    /// search for its guard. The slot must be locked. Pass `None` to clear the focus.
     #[inline]
     pub fn focus(&mut self, slot: Option<Slot>) {
         let db = self.db;
@@ -271,7 +276,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Declares that the following operations are about `key`, so that its slot is searched only once. Call
+    /// Declares that subsequent operations access only `key`, so that its slot guard is looked up only once. Call
     /// [`Keys::focus`] with `None` afterwards.
     #[inline]
     pub fn focus_on(&mut self, key: &[u8]) {
@@ -287,7 +292,7 @@ impl<'a> Keys<'a> {
         self.guards = SlotGuards::none();
     }
 
-    /// Allows the following commands to write. Running snapshots save the locked slots first.
+    /// Allows subsequent commands to write, after saving the locked slots to any running snapshot.
     pub fn begin_writes(&mut self) {
         if std::mem::replace(&mut self.rules.writes, true) {
             return;
@@ -295,19 +300,19 @@ impl<'a> Keys<'a> {
         self.guards.each_mut(SlotGuard::ensure_saved);
     }
 
-    /// Locks `places` in addition to the locked slots. If one of them is not free, unlocks all slots, locks
-    /// only `places`, and returns false: other threads may have changed the dataset meanwhile.
+    /// Locks `places` in addition to the slots already held. If another thread holds any of `places`, releases all
+    /// locks, locks only `places`, and returns false: other threads may have changed the dataset in between.
     pub fn lock_also(&mut self, places: &[DbSlot]) -> bool {
         let data = self.data;
         let many = self.guards.many();
         for place in places.iter().map(|&place| partition(data, place)) {
             let Err(at) = many.find(place) else { continue };
             let db = database(data, place.0);
-            // With exclusive access, no other thread holds a slot for long.
+            // Blocking is safe with exclusive access, because no other thread holds a slot for long.
             let locked = if self.is_exclusive { Some(db.lock(place.1)) } else { db.try_lock(place.1) };
             let Some(mut guard) = locked else {
                 self.unlock();
-                // A blocked client cannot get a BUSY error, so this waits for slow scripts.
+                // Retry until any slow script releases the slots, because a blocked client must not get a BUSY error.
                 while self.lock_many(&mut places.to_vec()).is_err() {}
                 return false;
             };

@@ -61,7 +61,8 @@ impl Keys<'_> {
         Ok(self.typed(key)?.map(|set| VisibleSet { set, now_ms }))
     }
 
-    /// Like [`Keys::typed_mut`], for a hash or set. The caller may only use the fields `names`, because others may have expired.
+    /// Like [`Keys::typed_mut`], for a hash or set. The caller may access only the fields listed in `names`, because
+    /// other fields may have expired.
     #[inline]
     pub fn timed_mut<'k, 'n, T: ExpiringFields>(
         &'k mut self,
@@ -84,7 +85,7 @@ impl Keys<'_> {
     }
 
     /// Removes any of the named fields that have expired. A write must call this for every field that its result
-    /// depends on, because replicas and the AOF replay it without checking expiry.
+    /// depends on, because replicas and AOF loading replay the write without checking expiry.
     #[inline]
     pub fn expire_fields<'n>(&mut self, key: &[u8], names: impl IntoIterator<Item = &'n [u8]>) {
         if self.slot(key).has_timed() {
@@ -102,12 +103,14 @@ impl Keys<'_> {
         }
     }
 
-    /// Must be called when a command has given a field an expiry.
+    /// Records a field expiry, so that a writable replica can enforce it. Must be called whenever a command sets an
+    /// expiry on a field.
     pub fn note_field_expiry(&self, key: &[u8]) {
         self.note_own_expiry(self.db, key);
     }
 
-    /// Does the work of [`Keys::expire_fields`]. A writable replica does this too, for the writes of its own clients.
+    /// The slow path of [`Keys::expire_fields`]. It also runs on a writable replica, for writes from the replica's own
+    /// clients.
     fn remove_if_expired(&mut self, key: &[u8], names: &mut dyn Iterator<Item = &[u8]>) {
         let now_ms = self.hides_before_ms();
         if !self.slot(key).get(key).is_some_and(|entry| has_overdue_fields(entry, now_ms))
@@ -134,7 +137,7 @@ impl Keys<'_> {
             let overdue = hash.overdue(rules.now_ms, FEW_FIELDS);
             self.data.remove_expired_fields(slot, key, overdue, self.effects);
         } else if rules.removes_expired && rules.writes && !has_others {
-            // The command treats the key as missing, and so must the replicas.
+            // Delete the whole key and log the deletion: this write treats the key as missing, so replicas must too.
             self.data.remove_expired_hash(slot, key, self.effects);
         }
         has_others

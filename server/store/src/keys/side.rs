@@ -1,4 +1,4 @@
-//! The clients that are registered in a slot: blocked on its keys, watching them, or caching them.
+//! Per-slot records of the clients that are blocked on, watching or caching the slot's keys.
 
 use crate::Keys;
 use keyspace::{Entry, Type};
@@ -11,7 +11,7 @@ impl Keys<'_> {
         self.slot(key).side_mut().blocked.add(key, client)
     }
 
-    /// Removes the registration of [`Keys::block`].
+    /// Undoes [`Keys::block`] for `key` in database `db`.
     pub fn unblock_in(&mut self, db: usize, key: &[u8], client: u64) {
         let slot = self.slot_in(db, key);
         slot.side_mut().blocked.remove(key, client);
@@ -23,8 +23,8 @@ impl Keys<'_> {
         self.slot_in(db, key).side().map_or(&[], |side| side.blocked.get(key))
     }
 
-    /// Returns the type of a key if it has not expired by `now_ms`. Does not update the access bits or remove
-    /// expired keys.
+    /// Returns the type of a key if it has not expired by `now_ms`. Does not update the LRU/LFU data or remove expired
+    /// keys.
     pub fn type_in(&mut self, db: usize, key: &[u8], now_ms: i64) -> Option<Type> {
         let entry = self.slot_in(db, key).get(key).filter(|entry| !entry.is_expired(now_ms));
         entry.map(Entry::type_of)
@@ -33,7 +33,7 @@ impl Keys<'_> {
 
 /// Client-side caching.
 impl Keys<'_> {
-    /// Remembers that a client has read `key`, if it uses client-side caching.
+    /// If the client uses client-side caching, records that it has read `key`.
     pub fn remember(&mut self, key: &[u8], session: &Session) {
         let data = self.data;
         data.tracking.remember(self.slot(key), key, session);

@@ -6,8 +6,8 @@
 //! | write access (`get_mut`, `get_or_create`, `insert`) | unless the command has just used this argument |
 //! | of metadata (`look`, `peek`, `exists`) | never |
 //!
-//! A handler can therefore access its key repeatedly without inflating the count. Under an LRM policy, only a recorded
-//! change is a use.
+//! A handler can therefore access its key repeatedly without inflating the count. Under an LRM (least recently
+//! modified) policy, only a recorded change is a use. A key's *access bits* hold its timestamp or LFU counter.
 
 use super::{Keys, LookupRules};
 
@@ -56,8 +56,8 @@ impl RecentKeyUses {
 }
 
 impl Keys<'_> {
-    /// Makes the next write access count as a separate use. In Redis, a command composed of two others touches its key
-    /// twice.
+    /// Makes the next write access count as a separate use. This lets a command that combines two other commands touch
+    /// its key twice, as it does in Redis.
     #[inline]
     pub fn begin_next_use(&mut self) {
         self.uses = RecentKeyUses::default();

@@ -1,7 +1,7 @@
 //! Tracks which keys a command has changed.
 //!
-//! Write access to a key counts as a change, unless the handler fails or calls [`Keys::unchanged`]. The changes are
-//! [recorded](crate::changes) when the command ends or unlocks its slots. So a handler cannot hide one by mistake.
+//! Write access to a key counts as a change unless the handler fails or calls [`Keys::unchanged`], so a handler cannot
+//! forget to report a change. The changes are [recorded](crate::changes) when the command ends or unlocks its slots.
 
 use super::Keys;
 use crate::changes::Change;
@@ -23,7 +23,7 @@ impl Keys<'_> {
         self.effects.note_write(is_observed, db, key);
     }
 
-    /// Counts one change of `key`, and publishes the event.
+    /// Counts one change to `key`, and publishes the keyspace notification.
     #[inline]
     pub fn changed(&mut self, key: &[u8], class: EventClasses, event: &str) {
         self.changed_by(1, key, class, event);
@@ -98,7 +98,8 @@ impl Keys<'_> {
             .all(|write| write.kind != ChangeKind::Written || declared.contains(&*write.key))
     }
 
-    /// Records the changes so far, whether they were counted or not.
+    /// Reports all pending write accesses to observers such as WATCH, whether or not the command has counted them as
+    /// changes.
     #[inline]
     pub fn record_changes(&mut self) {
         if !self.effects.writes.is_empty() {

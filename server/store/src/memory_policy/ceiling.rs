@@ -11,28 +11,29 @@
 const FULL_PERCENT: u64 = 90;
 pub(crate) const OVERFULL_PERCENT: u64 = 94;
 pub(super) const TIGHT_PERCENT: u64 = 85;
-/// The allocator reuses a page when an eighth of it is free. So steady eviction leaves pages this full on average.
+/// The average page utilization under steady eviction, given that the allocator reuses a page once an eighth of it is
+/// free.
 const STEADY_FILL_PERCENT: u64 = 94;
 /// The percentage of the limit that is always available to keys, regardless of other usage.
 const MIN_ROOM_PERCENT: u64 = 25;
-/// The lowest ceiling that fragmentation can cause, as a percentage of the room for keys. At this level,
-/// defragmentation can free pages.
+/// The lowest ceiling that fragmentation can cause, as a percentage of the memory available to keys. At this level,
+/// pages are sparse enough for defragmentation to free some.
 const FLOOR_PERCENT: u64 = 80;
-/// How far usage may dip below the ceiling without lowering it, as a percentage of the limit. Eviction frees whole
-/// keys, and buffer sizes fluctuate.
+/// How far usage may dip below the ceiling without lowering it, as a percentage of the limit. Small dips are normal,
+/// because eviction frees whole keys and buffer sizes fluctuate.
 const SLACK_PERCENT: u64 = 2;
 
 pub(crate) fn percent_of(bytes: u64, percent: u64) -> u64 {
     bytes / 100 * percent
 }
 
-/// How close the physical memory is to a limit.
+/// How close resident memory is to a cgroup's limit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Pressure {
     Low,
-    /// Defragmentation must keep up with the writes.
+    /// Memory is running low, so defragmentation must keep up with writes.
     Tight,
-    /// The process will soon be killed. Commands must wait until memory has been freed.
+    /// An OOM kill is imminent. Commands must wait until memory has been freed.
     Overfull,
 }
 
@@ -41,7 +42,7 @@ pub(super) enum Pressure {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CgroupMemory {
     pub limit_bytes: u64,
-    /// What eviction cannot free: other processes, the kernel, files in a tmpfs, buffers and scripts.
+    /// The memory that eviction cannot free, used by other processes, the kernel, tmpfs files, buffers and scripts.
     pub fixed_bytes: u64,
     /// The process's used memory that is not part of `fixed_bytes`.
     pub used_bytes: u64,
@@ -71,8 +72,9 @@ impl CgroupMemory {
 
     /// Returns the ceiling for `used_bytes`. `last_bytes` is the previous ceiling.
     ///
-    /// `overfull_used_bytes` is the value of `used_bytes` when the cgroup became overfull. Resident memory falls only
-    /// after a defragmentation pass, and the same excess must not be evicted again in the meantime.
+    /// `overfull_used_bytes` is the value of `used_bytes` when the cgroup became overfull. Using it as the baseline
+    /// keeps the same excess from being evicted repeatedly, since resident memory falls only after a defragmentation
+    /// pass.
     pub(super) fn ceiling_bytes(&self, last_bytes: u64, overfull_used_bytes: Option<u64>) -> u64 {
         let room = self.room_bytes(FULL_PERCENT);
         let with_gaps = self.used_bytes.min(self.resident_bytes) / STEADY_FILL_PERCENT * 100;
@@ -82,7 +84,8 @@ impl CgroupMemory {
         let wanted = overfull_used_bytes
             .map_or(kept.max(self.used_bytes + growth), |bytes| bytes + growth)
             .saturating_sub(excess);
-        // Commands overshoot the ceiling slightly. This cap keeps that from ratcheting it up.
+        // Commands overshoot the ceiling slightly. Cap the result, so that repeated overshoots cannot ratchet the
+        // ceiling up.
         let most =
             percent_of(room, STEADY_FILL_PERCENT) + self.used_bytes.saturating_sub(self.resident_bytes);
         wanted.min(most).max(percent_of(room, FLOOR_PERCENT))

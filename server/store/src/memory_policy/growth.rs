@@ -29,7 +29,7 @@ impl GrowthLimit {
             };
             (self.bytes, self.set_at_ms) = (sample.limits.iter().map(in_group).min(), sample.now_ms);
         }
-        // A replica cannot pause its master's writes.
+        // Set no limit on a replica, because it cannot pause its master's writes.
         plan.resident_limit_bytes = self.bytes.filter(|_| !sample.is_replica);
         plan.resumes_writes = plan.resident_limit_bytes.is_none_or(|bytes| sample.resident_bytes <= bytes);
     }

@@ -4,12 +4,13 @@
 //! | kind of memory | examples | at its limit |
 //! |---|---|---|
 //! | data | keys and values | eviction, or OOM |
-//! | clients | query and reply buffers, scripts | counts for `maxmemory`, as in Redis |
-//! | work in progress | what a snapshot keeps, the log for lagging replicas, the queues of the bus | writes wait, or the work is given up |
-//! | waste | free memory in resident pages | a purge, or a pass of defragmentation |
+//! | clients | query and reply buffers, scripts | counts toward `maxmemory`, as in Redis |
+//! | work in progress | snapshot buffers, the log for lagging replicas, bus queues | writes pause, or the work aborts |
+//! | waste | free memory in resident pages | a purge, or a defragmentation pass |
 //!
 //! A *purge* returns free pages to the operating system. A defragmentation *pass* traverses all keys, and moves their
-//! allocations out of sparsely used pages.
+//! allocations out of sparsely used pages. The *ceiling* is an eviction threshold derived from the container's memory
+//! limit.
 
 mod ceiling;
 mod passes;
@@ -68,20 +69,21 @@ pub struct Sample {
     pub limits: Vec<CgroupLimit>,
     /// The memory of clients, scripts and the replication backlog.
     pub buffer_bytes: u64,
-    /// Queued client messages, pending frees, Lua, and a backlog kept only in case a replica connects. None of this
-    /// counts toward `maxmemory`.
+    /// The memory used by queued client messages, values waiting to be freed, Lua, and a backlog kept only in case a
+    /// replica connects. None of it counts toward `maxmemory`.
     pub queued_bytes: u64,
-    /// The queues of the cluster bus.
+    /// The size of the cluster bus queues.
     pub bus_bytes: u64,
     /// The part of the write log that only lagging readers need.
     pub lag_bytes: u64,
     /// The memory retained only for the running snapshot. `None` if there is no snapshot.
     pub snapshot_bytes: Option<u64>,
-    /// The memory that counted for `maxmemory` when the snapshot was measured. `None` without a new measurement.
+    /// The usage that counted toward `maxmemory` when the snapshot's retained memory was measured. `None` if there is
+    /// no new measurement.
     pub measured_bytes: Option<u64>,
     /// The snapshot was aborted and its queue freed, but its thread has not finished yet.
     pub is_snapshot_given_up: bool,
-    /// The snapshot is streamed to tools such as `balas backup`, and to no replica.
+    /// The snapshot is streamed only to tools such as `balas backup`, not to replicas.
     pub is_snapshot_for_tools: bool,
     pub pass: PassState,
     /// The dataset has changed since the last sample that led to a plan.
@@ -100,12 +102,12 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Returns the work in progress that the policy limits.
+    /// Returns the memory used by work in progress.
     fn work_bytes(&self) -> u64 {
         self.lag_bytes + self.bus_bytes + self.snapshot_bytes.unwrap_or(0)
     }
 
-    /// Returns the memory that counts for `maxmemory`.
+    /// Returns the usage that counts toward `maxmemory`.
     fn counted_bytes(&self) -> u64 {
         self.used_bytes.saturating_sub(self.work_bytes() + self.queued_bytes)
     }
@@ -115,7 +117,7 @@ impl Sample {
         let used_bytes = self.used_bytes.saturating_sub(self.work_bytes());
         let resident_bytes = self.resident_bytes.saturating_sub(self.work_bytes());
         let buffer_bytes = (self.buffer_bytes + self.queued_bytes).min(used_bytes);
-        // A buffer takes no physical memory before it is filled.
+        // Count only the filled part of the buffers, because untouched pages are not resident.
         let filled_bytes = buffer_bytes.saturating_sub(used_bytes.saturating_sub(resident_bytes));
         CgroupMemory {
             limit_bytes: limit.bytes,
@@ -129,8 +131,8 @@ impl Sample {
         self.limits.iter().map(|&limit| self.group(limit))
     }
 
-    /// Returns the pressure in the fullest cgroup. Work in progress can raise it to `Tight`, but not to `Overfull`,
-    /// which blocks commands.
+    /// Returns the pressure in the fullest cgroup. Work in progress can raise the pressure to `Tight` at most, because
+    /// `Overfull` would block commands.
     fn container_pressure(&self) -> Pressure {
         let pressure = |group: CgroupMemory| {
             let with_work = CgroupMemory { fixed_bytes: group.fixed_bytes + self.work_bytes(), ..group };
@@ -139,7 +141,8 @@ impl Sample {
         self.groups().map(pressure).fold(Pressure::Low, Pressure::max)
     }
 
-    /// Returns `Tight` if a snapshot is running on a nearly full machine, where it may need the wasted memory.
+    /// Returns `Tight` if a snapshot is running on a nearly full machine, so that waste is reclaimed before the
+    /// snapshot needs the memory.
     fn snapshot_pressure(&self) -> Pressure {
         let is_tight = (1..self.resident_bytes).contains(&percent_of(self.machine_bytes, TIGHT_PERCENT));
         if is_tight && self.snapshot_bytes.is_some() { Pressure::Tight } else { Pressure::Low }
@@ -165,8 +168,8 @@ pub struct Plan {
     pub exceeds_maxmemory: Option<bool>,
     /// Keys must be evicted, even if no command arrives.
     pub evicts_while_idle: bool,
-    /// Writes pause if resident memory exceeds this despite eviction, as when large values do not fit the gaps left by
-    /// small keys.
+    /// Writes pause if resident memory exceeds this limit despite eviction. That can happen when new, large values do
+    /// not fit in the gaps left by small evicted keys.
     pub resident_limit_bytes: Option<u64>,
     /// Resident memory is within `resident_limit_bytes`, so paused writes can resume.
     pub resumes_writes: bool,
@@ -184,8 +187,8 @@ pub struct Plan {
     pub purges_all_threads: bool,
     /// The time until the next sample.
     pub interval: Duration,
-    /// Commands request an early sample if resident memory exceeds this. That is rare for a full cache, whose size is
-    /// stable.
+    /// Commands request an early sample if resident memory exceeds this threshold. A full cache rarely reaches it,
+    /// because its size is stable.
     pub outdated_above_bytes: Option<u64>,
 }
 
@@ -197,9 +200,10 @@ pub struct Policy {
     schedule: Schedule,
     /// A defragmentation pass begins after the current purge, if enough waste remains.
     is_pass_due: bool,
-    /// [`CgroupMemory::used_bytes`] when the container became overfull, or when a pass has ended since.
+    /// The value of [`CgroupMemory::used_bytes`] when the container became overfull. Updated after each defragmentation
+    /// pass.
     overfull_used_bytes: Option<u64>,
-    /// The last ceiling, without buffers.
+    /// The most recent ceiling, excluding buffers.
     key_ceiling_bytes: u64,
     warned_at_ms: Option<i64>,
     growth_limit: GrowthLimit,
@@ -207,7 +211,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// `empty` is a sample of the process before it has keys.
+    /// Creates a policy. `empty` is a baseline sample, taken before any keys are loaded.
     pub fn new(empty: &Sample) -> Policy {
         Policy {
             empty_waste_bytes: empty.resident_bytes.saturating_sub(empty.used_bytes),
@@ -228,7 +232,7 @@ impl Policy {
         {
             return Decision::Purge;
         }
-        // Later AOF commands may fill the gaps, so defragment during a load only under memory pressure.
+        // While loading, defragment only under memory pressure, because later AOF commands may reuse the free space.
         let may_begin = sample.pass == PassState::None && !(sample.is_loading && pressure == Pressure::Low);
         if may_begin && settings.activedefrag && !settings.defrag_always && !self.is_pass_due {
             self.is_pass_due = self.schedule.is_due(usage, pressure, settings, sample.now_ms);
@@ -303,7 +307,7 @@ impl Policy {
         plan.exceeds_maxmemory = sample
             .measured_bytes
             .map(|bytes| crate::exceeds(bytes.min(counted_bytes), settings.maxmemory_bytes));
-        // Commands may have attributed the excess to the snapshot, and evicted nothing for it.
+        // Evict in the background: commands may have mistaken the excess for snapshot memory and skipped eviction.
         let is_overdue = plan.exceeds_maxmemory == Some(true) && may_evict && sample.snapshot_bytes.is_some();
         plan.evicts_while_idle = exceeds_ceiling || sample.is_eviction_unfinished || is_overdue;
         if exceeds_ceiling

@@ -10,12 +10,13 @@ use config::Settings;
 /// The percentage of a core used by an *urgent* pass, which runs without pauses because memory is short.
 pub const URGENT_PERCENT: u32 = 100;
 
-/// How long waste must persist before a pass starts under low pressure. Returning free pages to the operating system
-/// may remove it in the meantime.
+/// How long waste must persist before a pass starts under low pressure. In the meantime, returning free pages to the
+/// operating system may make the pass unnecessary.
 const MIN_WASTE_AGE_MS: i64 = 1000;
 const FIRST_RETRY_MS: i64 = 1000;
 const LAST_RETRY_MS: i64 = 1024 * FIRST_RETRY_MS;
-/// The new waste that starts a pass under [`Pressure::Tight`]. Steady eviction leaves about this much free.
+/// The new waste, as a percentage of used memory, that starts a pass under [`Pressure::Tight`]. Steady eviction leaves
+/// about this much free.
 const TIGHT_WASTE_PERCENT: f64 = 6.25;
 const OVERFULL_WASTE_PERCENT: f64 = 2.0;
 
@@ -24,11 +25,11 @@ const OVERFULL_WASTE_PERCENT: f64 = 2.0;
 pub struct DefragPace {
     /// The share of a core for the `memory` thread.
     pub cpu_percent: u32,
-    /// Applies only at [`URGENT_PERCENT`].
+    /// The work that commands contribute. Applies only at [`URGENT_PERCENT`].
     pub help: DefragAssist,
 }
 
-/// How much a command helps an urgent pass.
+/// How much defragmentation work a command does during an urgent pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DefragAssist {
     /// The number of allocations that the pass must visit for each evicted key.
@@ -38,7 +39,7 @@ pub struct DefragAssist {
 
 /// At this rate, a pass completes before a sixteenth of the keys have been evicted.
 const USUAL_HELP: DefragAssist = DefragAssist { visits_per_eviction: 16, at_most_ms: 1 };
-/// In an overfull container, clients must wait for the end of the pass.
+/// In an overfull container, commands do so much of the work that clients effectively wait for the pass to finish.
 const OVERFULL_HELP: DefragAssist = DefragAssist { visits_per_eviction: 256, at_most_ms: 64 };
 
 /// The process's used and wasted memory.
@@ -58,8 +59,8 @@ impl Usage {
         self.used_bytes + self.waste_bytes
     }
 
-    /// Returns `Tight` if waste pushes the process more than an eighth above `maxmemory`. Waste keeps growing until a
-    /// pass ends.
+    /// Returns `Tight` if waste pushes the process more than an eighth above `maxmemory`. The threshold is low because
+    /// waste keeps growing until the pass ends.
     pub(crate) fn pressure(&self, maxmemory_bytes: u64) -> Pressure {
         let beyond_bytes = self.waste_bytes.saturating_sub(maxmemory_bytes.saturating_sub(self.used_bytes));
         if maxmemory_bytes > 0 && beyond_bytes > maxmemory_bytes / 8 {
@@ -69,7 +70,7 @@ impl Usage {
         }
     }
 
-    /// Whether the waste beyond `known_percent` of the used memory is worth a pass.
+    /// Whether there is enough waste to justify a pass, ignoring an amount equal to `known_percent` of used memory.
     fn exceeds(&self, known_percent: f64, pressure: Pressure, settings: &Settings) -> bool {
         let lower_percent = f64::from(settings.defrag_lower_percent);
         let (percent, bytes) = match pressure {
@@ -93,11 +94,11 @@ impl Usage {
 
 #[derive(Default)]
 pub(super) struct Schedule {
-    /// The waste that the last pass has left.
+    /// The waste left by the last pass, as a percentage of used memory.
     left_percent: f64,
     /// The memory usage when the running pass began.
     before: Usage,
-    /// The delay after the running or last pass.
+    /// The current backoff: the delay between the end of a pass and a retry.
     retry_delay_ms: i64,
     retry_at_ms: i64,
     wanted_since_ms: Option<i64>,

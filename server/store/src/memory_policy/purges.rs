@@ -16,7 +16,7 @@ const MIN_FRACTION: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct PurgeSchedule {
-    /// The least waste since the last [`Decision::Purge`](super::Decision::Purge).
+    /// The minimum waste observed since the last [`Decision::Purge`](super::Decision::Purge).
     least_waste_bytes: u64,
     /// Free memory that the last purge could not release, because it shares pages with live allocations.
     fixed_bytes: u64,
@@ -40,10 +40,11 @@ impl PurgeSchedule {
         let &Sample { used_bytes, resident_bytes, is_purging, now_ms, .. } = sample;
         let free_bytes = resident_bytes.saturating_sub(used_bytes);
         if std::mem::replace(&mut self.was_purging, is_purging) || is_purging {
-            // The purge may have missed what was freed after it began.
+            // Do not count memory freed since the purge began as unreleasable: the purge may just have missed it.
             let (used_before, free_before) = self.before_purge;
             let left_bytes = resident_bytes.saturating_sub(used_bytes.max(used_before)).min(free_before);
-            // The purge may also have missed the old blocks of a long string that has grown meanwhile.
+            // If usage has grown, count nothing as unreleasable: the purge may have missed the blocks freed by
+            // reallocating a large string.
             let has_grown = used_bytes > used_before + MIN_BYTES.max(used_bytes / MIN_FRACTION);
             self.fixed_bytes = if has_grown { 0 } else { left_bytes };
             self.large_since_ms = None;

@@ -12,7 +12,7 @@ const TICK_MS: i64 = 10;
 #[derive(Clone, Copy, Debug)]
 struct Phase {
     written: u64,
-    /// The part of the evicted memory that stays in pages with other keys.
+    /// The percentage of evicted memory that stays resident because it shares pages with live keys.
     gaps_percent: u64,
     /// How fast a snapshot is written, if one begins.
     saved: Option<u64>,
@@ -107,7 +107,7 @@ impl Node {
         self.allocate(2 * written);
     }
 
-    /// Continues the snapshot, the replica and the pass.
+    /// Advances the snapshot, replication and defragmentation by one tick.
     fn work(&mut self, phase: Phase) {
         let replicated = self.lag_bytes.min(phase.replicated);
         self.lag_bytes -= replicated;
@@ -157,7 +157,8 @@ impl Node {
     }
 }
 
-/// Returns the numbers of ticks in which writes have waited, a snapshot was given up, a replica was dropped, and a pass ran.
+/// Runs one simulation. Returns the number of ticks with each of these events: writes paused, snapshot aborted, replica
+/// disconnected, defragmentation running.
 fn run(seed: u64) -> [usize; 4] {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut settings = Settings::from_values(&Values::default());

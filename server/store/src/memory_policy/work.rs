@@ -10,25 +10,26 @@ use config::Settings;
 
 /// The percentage of the limit that is always available to each kind of work.
 const MIN_ROOM_PERCENT: u64 = 2;
-/// A snapshot needs buffers even if no key changes.
+/// The lower bound on the configured snapshot limit, because a snapshot needs buffers even if no key changes.
 const MIN_SNAPSHOT_BYTES: u64 = 1 << 20;
-/// With `maxmemory`, a bus link may queue the larger of `maxmemory` and this. At that point, Redis would have evicted
-/// all keys.
+/// If `maxmemory` is set, a bus link may queue up to `maxmemory` or this many bytes, whichever is larger. Redis would
+/// have evicted every key by the time a queue grew that large.
 const MIN_LINK_BYTES: u64 = 256 << 20;
 /// Above this percentage of a memory limit, an oversized snapshot is aborted without waiting for it to drain.
 const CRITICAL_PERCENT: u64 = 97;
 /// A snapshot is aborted once it has blocked all writes for this long.
 const MAX_WAIT_MS: i64 = 2000;
-/// Replaces `MAX_WAIT_MS` for a snapshot sent only to tools, whose storage can stall and on which no replica depends. A
-/// shorter time would fail healthy backups, because a tool stops reading while it uploads a part.
+/// Replaces `MAX_WAIT_MS` for a snapshot sent only to tools such as `balas backup`. It is shorter because a tool's
+/// storage can stall and no replica needs the snapshot. An even shorter timeout would fail healthy backups, because a
+/// tool stops reading while it uploads a part.
 const MAX_WAIT_FOR_TOOL_MS: i64 = 800;
 
 #[derive(Default)]
 pub(super) struct WorkLimits {
-    /// Since when the snapshot has been over its limit with no writes getting through.
+    /// When the current stall began. During a stall, the snapshot is over its limit and no writes get through.
     stalled_since_ms: Option<i64>,
-    /// The snapshot limit that paused writes are waiting for. It must not shrink during the wait, even if the memory
-    /// that the snapshot frees stays resident.
+    /// The size to which the snapshot must shrink before paused writes resume. This target must not drop during the
+    /// wait, even if the memory that the snapshot frees stays resident.
     awaited_bytes: Option<u64>,
 }
 

@@ -1,5 +1,5 @@
-//! CLIENT TRACKING BCAST. Each thread collects the keys that its batch changes, and then sends one message for each prefix
-//! and client.
+//! CLIENT TRACKING BCAST. Each thread collects the keys changed by a batch of commands, and then sends each client one
+//! invalidation message per matching prefix.
 
 use super::{Tracking, array};
 use keyspace::types::counted;
@@ -47,7 +47,8 @@ struct Listener {
 
 /// The changes that have not been sent yet.
 struct PendingBroadcast {
-    /// The changed keys, each with its writer's client ID if only that client changed it.
+    /// Maps each changed key to the ID of the client that changed it, for NOLOOP. `None` if the server or several
+    /// clients changed the key.
     keys: BTreeMap<Arc<[u8]>, Option<u64>>,
     receipts: Vec<Arc<Receipt>>,
     charge: MemoryCharge,
@@ -159,7 +160,7 @@ impl Tracking {
         BroadcastBatch { tracking: self, mailboxes }
     }
 
-    /// Sends what all threads have collected.
+    /// Sends the pending invalidations of all threads.
     pub(super) fn broadcast_all(&self, mailboxes: &Mailboxes) {
         for thread in 0..=BACKGROUND_INDEX {
             self.broadcast(mailboxes, thread);
@@ -193,7 +194,7 @@ impl Tracking {
     }
 }
 
-/// Creates a message. `None` if there are no keys.
+/// Builds an invalidation message for `keys`. Returns `None` if there are no keys.
 fn message<'a>(keys: impl Iterator<Item = &'a Arc<[u8]>>, receipts: &Receipts) -> Option<Invalidation> {
     let keys: Vec<Arc<[u8]>> = keys.cloned().collect();
     let encoded = (!keys.is_empty()).then(|| array(keys.iter().map(|key| &**key)))?;

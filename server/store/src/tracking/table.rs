@@ -15,20 +15,21 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use threads::SoleAccess;
 
-/// After the limit is lowered, the number of excess keys that each command removes, in addition to those that it added.
+/// The number of excess keys that each command untracks after the limit is lowered, on top of one for each key that the
+/// command added.
 const COMMAND_EXTRA_KEYS: usize = 100;
-/// After the limit is lowered, the number of excess keys that each background step removes.
+/// The number of excess keys that each background step untracks after the limit is lowered.
 const BACKGROUND_KEYS: usize = 10_000;
 
 /// The number of (key, client) pairs checked per pruning step. Another step follows immediately only if at least a
 /// quarter were removed.
 const PRUNED_ITEMS: usize = 2000;
 
-/// Counts and cursors for the tracked keys. The keys themselves are in each slot's side table.
+/// Counts and cursors for the tracked keys. The keys themselves are stored per slot, in `SideTables`.
 #[derive(Default)]
 pub(super) struct KeyTable {
     keys: AtomicUsize,
-    /// The number of pairs of a tracked key and a client.
+    /// The number of (key, client) pairs.
     items: AtomicUsize,
     /// The number of keys after the last check of the limit.
     checked_keys: AtomicUsize,
@@ -56,7 +57,7 @@ impl KeyTable {
         self.has_departures.store(true, Relaxed);
     }
 
-    /// Removes a key, and returns its clients.
+    /// Stops tracking a key, and returns the clients that had read it.
     #[cold]
     pub(super) fn take(&self, slot: &mut SlotGuard<'_>, key: &[u8]) -> Vec<u64> {
         self.change(slot, |readers| readers.take(key))
@@ -113,7 +114,7 @@ impl KeyTable {
     fn remove_down_to(&self, keyspace: &Keyspace, wanted_keys: usize, changes: &mut Invalidations) {
         let mut place = *self.trimmed.lock();
         let mut rng = fastrand::Rng::with_seed(clock::now_micros() as u64);
-        // Wrapping around twice without progress means that all slots are locked.
+        // Give up after wrapping around twice without progress: all remaining slots are locked.
         let mut ends = 0;
         while self.keys() > wanted_keys && ends < 2 {
             place = self.next_place(place);
@@ -129,7 +130,7 @@ impl KeyTable {
     }
 }
 
-/// Locks a slot if it is free. A slow script may hold it for long.
+/// Tries to lock a slot without blocking, because a slow script may hold the lock for a long time.
 fn try_lock(keyspace: &Keyspace, (db, slot): DbSlot) -> Option<SlotGuard<'_>> {
     keyspace.db(db)?.try_lock(slot)
 }
@@ -199,7 +200,7 @@ impl Tracking {
                 table.change(&mut slot, |readers| readers.prune(cursor, is_wanted))
             });
             if next.is_none() {
-                // The slot is locked, so it needs another round.
+                // The slot is locked. Skip it and schedule another round.
                 table.note_departure();
             }
             position = match next {

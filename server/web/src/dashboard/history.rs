@@ -1,14 +1,14 @@
-//! Fetches the history of any node with INFO HISTORY.
+//! Fetches a node's recent metric samples with INFO HISTORY.
 
 use super::error::Error;
 use super::pollers::{CommandKind, Poller};
 use stats::READINGS_MAX;
 use std::collections::BTreeMap;
 
-/// The maximum number of fields per sample. Other versions may report more fields than this version does.
+/// The maximum number of fields parsed per sample. It leaves room for fields that other Balas versions may add.
 const FIELDS_MAX: usize = 32;
 
-/// The fields of a sample by their names.
+/// A sample's values, keyed by field name.
 type Fields = BTreeMap<String, f64>;
 
 /// Returns the samples of the node at address `named`, oldest first. Redis and Valkey nodes have none.

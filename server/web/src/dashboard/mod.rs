@@ -4,11 +4,11 @@
 //!  browser ──▶ Host and Origin checks ──▶ login sessions ──▶ pollers ──▶ every node, including this one
 //! ```
 //!
-//! **Invariant:** the dashboard reads and changes everything through commands, sent with the user's own credentials.
-//! Each node therefore applies its own ACL rules, and stock nodes work too.
+//! **Invariant:** the dashboard accesses nodes only through ordinary commands, sent with the user's own credentials.
+//! Each node therefore applies its own ACL rules, and Redis and Valkey nodes work too.
 //!
-//! **Invariant:** the browser cannot supply arbitrary addresses. It can only name a node from the user's latest
-//! overview.
+//! **Invariant:** the browser cannot supply arbitrary addresses. It can only name a node discovered by the user's
+//! latest poll.
 
 mod error;
 mod assets;
@@ -50,7 +50,7 @@ pub(crate) struct Dashboard {
 /// The authenticated user behind a request.
 struct DashboardUser {
     user: Arc<User>,
-    /// `None` for the default user if it needs no password.
+    /// The credentials, or `None` for anonymous access as a passwordless default user.
     login: Option<Login>,
 }
 
@@ -69,7 +69,9 @@ enum MemoryAction {
 }
 
 impl Dashboard {
-    /// Requires: the caller runs in the runtime of the `http` thread.
+    /// Creates the dashboard and spawns its periodic task.
+    ///
+    /// Requires: called from within the `http` thread's tokio runtime.
     pub(crate) fn start(server: Arc<Server>) -> Arc<Dashboard> {
         let cookie = Cookie::of_process(&server.run_id);
         let dashboard =
@@ -155,8 +157,9 @@ impl Dashboard {
         user.filter(|user| !self.evades_certificates(user))
     }
 
-    /// Whether logging in as `user` would bypass certificate authentication: the user has no password, and the HTTP
-    /// port requires no certificate. The dashboard would connect with the node's own certificate.
+    /// Whether logging in as `user` would bypass certificate authentication: the client port requires a certificate,
+    /// the HTTP port does not, and the user has no password. Anyone could then get in, because the dashboard connects
+    /// with the node's own certificate.
     fn evades_certificates(&self, user: &User) -> bool {
         let settings = self.server.settings();
         let clients_need_one = settings.port == 0 && settings.tls.options.client_auth == ClientAuth::Required;
@@ -189,7 +192,7 @@ impl Dashboard {
     }
 
     /// Returns the user's poller, if the user may run `commands` on this node. Denials are not logged, because the
-    /// dashboard repeats its requests.
+    /// dashboard's constant polling would flood the log.
     fn poller(
         &self,
         request: &Request,
@@ -225,8 +228,8 @@ impl Dashboard {
         Ok(json(StatusCode::OK, &history::fetch(&poller, &address).await?))
     }
 
-    /// Handles `/api/memory`. Each measured node checks permissions itself, because this node may be a Sentinel, which
-    /// has no SCAN.
+    /// Handles `/api/memory`. The SCAN permission is checked by each measured node rather than here, because this node
+    /// may be a Sentinel, which has no SCAN command.
     async fn memory(&self, request: &Request) -> Result<Response, Error> {
         let poller = self.poller(request, self.visitor(request)?, &[&["info"]])?;
         if request.method == Method::POST {
@@ -249,8 +252,8 @@ impl Dashboard {
         Ok(json(StatusCode::ACCEPTED, &json!({ "seconds": survey::KEY_TRACKING_S })))
     }
 
-    /// Returns the command that starts a failover. There is none without a cluster or Sentinel, because nothing would
-    /// redirect clients to the new master.
+    /// Returns the command that starts a failover. Returns `None` outside cluster and Sentinel mode, because nothing
+    /// would redirect clients to the new master.
     fn failover_command(&self) -> Option<&'static [&'static str]> {
         match (&self.server.cluster, &self.server.sentinel) {
             (Some(_), _) => Some(&["cluster", "failover"]),

@@ -40,18 +40,18 @@ pub(super) fn check_sender(request: &Request, settings: &Settings) -> Result<(),
     if !is_own_site || !is_own_origin {
         return Err(Error::ForeignOrigin);
     }
-    // Requests from images and forms may lack the headers above, but cannot set a custom header. A cross-origin script
-    // would need a CORS preflight, which is never granted.
+    // Also require the custom header. Requests from images and forms may lack the headers above, but cannot set a
+    // custom one. A cross-origin script could set it only after a CORS preflight, which this server never approves.
     if request.headers.contains_key(KEY_HEADER) { Ok(()) } else { Err(Error::NoKeyHeader) }
 }
 
-/// Whether the browser uses HTTPS, with the node or with a reverse proxy.
+/// Whether the browser connected over HTTPS, either directly or through a reverse proxy.
 pub(super) fn is_https(request: &Request) -> bool {
     request.is_tls || request.header("origin").is_some_and(|origin| origin.starts_with("https://"))
 }
 
-/// Whether the `Origin` header identifies this dashboard. Listed names are accepted too, because a reverse proxy may
-/// rewrite `Host`.
+/// Whether the `Origin` header identifies this dashboard. It may match either `host` or a name in `listed`
+/// (`http-dashboard-hosts`), because a reverse proxy may rewrite `Host`.
 fn is_own(origin: &str, host: &str, listed: &[String]) -> bool {
     let Some(("http" | "https", authority)) = origin.split_once("://") else { return false };
     authority.eq_ignore_ascii_case(host) || host_name(authority).is_some_and(|name| is_listed(&name, listed))

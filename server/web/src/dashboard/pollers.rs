@@ -22,12 +22,13 @@ use tokio::task::spawn_blocking;
 use transport::rustls::ClientConfig;
 
 const POLLERS_MAX: usize = 8;
-/// A `nopass` user can log in with any password, so without this limit one user could occupy all pollers.
+/// The maximum number of pollers per user. Each distinct password gets its own poller, and a `nopass` user can log in
+/// with any password, so one user could otherwise occupy all pollers.
 const POLLERS_PER_USER_MAX: usize = 3;
 /// The minimum idle time before a poller can be replaced by another one for the same user. This lets an open tab keep
 /// its poller, and limits password guessing against other nodes.
 const KEPT_MS: i64 = 5000;
-/// After this time without a request, the connections are closed.
+/// A poller's connections are closed after this long without a request.
 const IDLE_MS_MAX: i64 = 20_000;
 /// How long an overview is cached. The dashboard polls once a second.
 const FRESH_MS: i64 = 800;
@@ -35,21 +36,22 @@ const FRESH_MS: i64 = 800;
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The user and the connection settings of a survey. If any of them changes, earlier results are discarded.
+/// A poller's credentials and connection settings. If any of them changes, cached results are discarded.
 pub(super) struct PollerConfig {
     user: Box<[u8]>,
     password: Option<String>,
     rules: Arc<Rules>,
     may_see_p99: bool,
     may_see_setup: bool,
-    /// This node's client address. Any address in `bind` works.
+    /// The address of this node's client port, where node discovery starts. Any address in `bind` works.
     seed: Address,
     bind: Vec<String>,
     tls: Option<Arc<ClientConfig>>,
 }
 
 impl PollerConfig {
-    /// `ip` is the local address of the HTTP connection. The client port is bound to the same addresses.
+    /// Creates the configuration for `user`. `ip` is the local address of the HTTP connection. It also reaches the
+    /// client port, because both ports bind the same addresses.
     pub(super) fn new(
         settings: &Settings,
         tls: &NodeTls,
@@ -77,7 +79,7 @@ impl PollerConfig {
         })
     }
 
-    /// Adds the data that every poll collects, as far as the user's permissions allow.
+    /// Extends `details` with the data that every poll requests, subject to the user's permissions.
     fn complete(&self, details: survey::Request) -> survey::Request {
         survey::Request { p99: self.may_see_p99, setup: self.may_see_setup, ..details }
     }
@@ -93,7 +95,8 @@ impl PollerConfig {
     }
 
     fn auth(&self) -> Auth {
-        // Without AUTH, the connection could be authenticated as the user named in this node's certificate.
+        // Always send AUTH over TLS. Otherwise, the connection could be authenticated as the user named in this node's
+        // certificate.
         let needs_auth = self.password.is_some() || self.tls.is_some();
         Auth {
             user: needs_auth.then(|| self.user.to_vec()),
@@ -145,7 +148,8 @@ pub(super) struct Poller {
     pub measurement: parking_lot::Mutex<Measurement>,
 }
 
-/// The kind of a single command. Each kind has its own lock, so a failover never waits for a slow history request.
+/// The kind of a one-off command sent outside a poll. Each kind has its own lock, so a failover never waits for a slow
+/// history request.
 #[derive(Clone, Copy)]
 pub(super) enum CommandKind {
     History,
@@ -215,7 +219,7 @@ impl Poller {
         Ok(())
     }
 
-    /// Sends one command, over a connection of its own.
+    /// Sends one command over a dedicated connection.
     ///
     /// Requires: `address` is this node's own, or was discovered by a poll.
     pub(super) async fn call(

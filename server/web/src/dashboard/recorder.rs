@@ -1,4 +1,4 @@
-//! Records the history of this node, which INFO HISTORY shows.
+//! Periodically samples this node's metrics for INFO HISTORY.
 
 use command_table::table;
 use node::Server;

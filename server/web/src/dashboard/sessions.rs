@@ -6,7 +6,8 @@ use acl::Hash;
 use hyper::header::{COOKIE, HeaderValue};
 use os::random;
 
-/// At these limits, a new login evicts the least recently used session.
+/// The maximum number of sessions, in total and per user. At either limit, a new login evicts the least recently used
+/// session.
 const SESSIONS_MAX: usize = 256;
 const SESSIONS_PER_USER_MAX: usize = 32;
 const IDLE_MS_MAX: i64 = 8 * 3_600_000;
@@ -26,7 +27,7 @@ pub(super) struct Secret {
 }
 
 impl Secret {
-    /// Secrets are compared by hash, so that the comparison time reveals nothing about them.
+    /// Hashes the secret. Secrets are compared by hash to prevent timing attacks.
     fn hash(&self) -> String {
         Hash::of(format!("{} {}", self.token, self.key).as_bytes()).text()
     }
@@ -55,7 +56,7 @@ impl Sessions {
         secret
     }
 
-    /// Returns the login of a session, and records its use.
+    /// Returns a session's credentials, and marks the session as recently used.
     pub(super) fn find(&mut self, secret: &Secret, now_ms: i64) -> Option<Login> {
         let session = self.take(secret)?;
         let login = session.login.clone();
@@ -72,7 +73,7 @@ impl Sessions {
         self.0.iter().position(|session| session.secret_hash == hash).map(|at| self.0.remove(at))
     }
 
-    /// Ends the sessions that are idle, and those whose login is not valid.
+    /// Ends sessions that have been idle for too long or whose credentials are no longer valid.
     pub(super) fn retain(&mut self, now_ms: i64, is_valid: impl Fn(&Login) -> bool) {
         self.0.retain(|session| now_ms - session.used_ms < IDLE_MS_MAX && is_valid(&session.login));
     }
@@ -85,8 +86,8 @@ pub(super) struct Cookie {
 }
 
 impl Cookie {
-    /// Derives the name from the run ID, because nodes on one host need distinct names, and in containers they may all
-    /// use the same port.
+    /// Derives the cookie name from the run ID, because nodes on one host need distinct cookie names. The port would
+    /// not be unique: containerized nodes may all listen on the same one.
     pub(super) fn of_process(run_id: &str) -> Cookie {
         Cookie { name: format!("balas-{}", &Hash::of(run_id.as_bytes()).text()[..8]) }
     }

@@ -8,6 +8,8 @@ use std::sync::{Arc, Weak};
 use survey::Overview;
 use survey::usage::{self, Options, Report};
 
+/// The state of a measurement.
+///
 /// ```text
 ///  Idle ──▶ Running ──▶ Done, Failed
 /// ```
@@ -44,7 +46,7 @@ impl Measurement {
         if matches!(*state, State::Running { .. }) {
             return;
         }
-        // A canceled thread may still be waiting for a slow node.
+        // Limit the number of threads: those of canceled measurements may still be waiting for a slow node.
         if Arc::strong_count(&self.threads) > 2 {
             *state = State::Failed { reason: "earlier measurements are still waiting for a node".into() };
             return;

@@ -14,7 +14,8 @@ pub(crate) const DEFAULT_DIR: &str = "./balas-cluster";
 /// The default directory for a local Sentinel group.
 pub(crate) const DEFAULT_SENTINEL_DIR: &str = "./balas-sentinel";
 
-// The options of all commands that create nodes. A doc comment would replace their help text.
+// Options shared by all commands that create nodes. This is not a doc comment, because clap would use one as the help
+// text of those commands.
 #[derive(Args)]
 pub(crate) struct NodeOptions {
     /// The first of the servers' consecutive ports, or 0 for free ports [default: for 'up', 7000 for a cluster and 6379 otherwise;

@@ -17,7 +17,8 @@ use survey::setup::{SetupCategory, command};
 use survey::table::bytes;
 use survey::{Error, Role};
 
-/// Roughly the memory that an empty node uses. A lower limit means that the user forgot the unit.
+/// The smallest accepted `maxmemory` in bytes, roughly what an empty node uses. A lower value suggests that the user
+/// forgot the unit.
 const MAXMEMORY_MIN: u64 = 1_000_000;
 
 pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, Error> {
@@ -69,7 +70,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
         let seen = seen.clone();
         steps.push(step.until(move |node| {
             let Some(new) = read(node, &name)? else { return Ok(false) };
-            // The reported value can differ, because nodes convert units and clamp some numbers.
+            // Print the node's value if it differs from the requested one: nodes convert units and clamp some numbers.
             if !is_secret && seen.borrow_mut().insert(new.clone()) {
                 print_line!("{} reports the new value as '{}'.", node.address, printable(new));
             }
@@ -148,8 +149,8 @@ pub(super) fn read(node: &mut Node, name: &str) -> Result<Option<Vec<u8>>, Error
         .map(Vec::from))
 }
 
-/// Whether the AOF is disabled or fully written. If `appendonly yes` were saved before that, the node could restart
-/// without its keys.
+/// Whether the AOF is disabled or fully written. If `appendonly yes` were saved to the configuration file before the
+/// AOF is complete, a restart could lose the node's keys.
 fn has_complete_aof(node: &mut Node) -> Result<bool, Error> {
     let info = node.client.info()?;
     let is_writing =

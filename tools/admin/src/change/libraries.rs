@@ -14,7 +14,8 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
     let mut stage = Stage::new(format!("Load {}", SetupCategory::Library.naming(&[name])), &[], None, []);
     let (masters, replicas): (Vec<_>, Vec<_>) =
         nodes.chosen().partition(|(_, node)| node.role == Role::Master);
-    // There is no point in waiting for replicas until every master has the library.
+    // Count the masters that have yet to load the library. While any remain, a missing library is an error rather than
+    // replication lag to wait out.
     let masters_left = Rc::new(Cell::new(masters.len()));
     let digest = digest(code);
     for (at, node) in masters.into_iter().chain(replicas) {

@@ -50,10 +50,11 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
         _ => Vec::new(),
     };
     if let ChangeCommand::KeepPassword(args) = &command {
-        // An earlier run may have removed the old password from some nodes.
+        // Log in with the new password, because an earlier run may have removed the old one from some nodes.
         let auth = if args.target.sentinels { &mut logins.sentinels } else { &mut logins.servers };
         passwords::log_in_with(auth, args.name.as_bytes(), &input);
-        // The Sentinel credentials are also tried on the seed node, whose kind is not yet known.
+        // If no Sentinel credentials were given, use the new password there too. They are tried on the seed node before
+        // we know whether it is a Sentinel.
         if logins.sentinels.command().is_none() {
             passwords::log_in_with(&mut logins.sentinels, args.name.as_bytes(), &input);
         }
@@ -96,7 +97,7 @@ fn read_secret(file: &Path, what: &str) -> Result<Vec<u8>, Error> {
     let bytes = if file == Path::new("-") {
         prompt::ask_password(&format!("Enter the {what}: ")).unwrap_or_default().into_bytes()
     } else {
-        // The name is not shown, because it may be the password itself.
+        // Keep the file name out of the error: the user may have passed the password itself by mistake.
         std::fs::read(file).map_err(|error| Error::file("read", "--password-file", error))?
     };
     secret_in(&bytes, what)

@@ -20,8 +20,8 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Connects to a node. If a Sentinel rejects its password, tries the servers' password, because an earlier run may
-    /// already have switched the Sentinel to it.
+    /// Connects to a node. If a Sentinel rejects the Sentinel password, retries with the server password, because an
+    /// earlier run may already have set that password on the Sentinel.
     fn connect(found: &survey::Node, logins: &Logins) -> Result<Node, Error> {
         let reason = found.reason.as_deref().unwrap_or("its address is unknown");
         let address = found.target.clone().filter(|_| found.state != survey::State::NoAnswer);
@@ -81,7 +81,7 @@ pub(super) struct Nodes {
     pub all: Vec<Node>,
     /// For each unreachable node, the error and whether the node is a Sentinel.
     pub absent: Vec<(Error, bool)>,
-    /// The change is for the Sentinels instead of the servers.
+    /// Whether the change applies to the Sentinels instead of the servers.
     pub is_for_sentinels: bool,
     /// The names under which the Sentinels monitor the servers.
     pub masters: Vec<String>,
@@ -113,7 +113,8 @@ impl Nodes {
         let found = servers.iter().chain(&first.sentinels);
         for (role, node) in in_parallel(found, |found| Ok((found.role, Node::connect(found, logins))))? {
             match node {
-                // Sentinels and masters can know a server under different addresses.
+                // Deduplicate by run ID, because Sentinels and masters can know the same server under different
+                // addresses.
                 Ok(node) => all.extend(run_ids.insert(node.run_id.clone()).then_some(node)),
                 Err(error) => absent.push((error, role == Role::Sentinel)),
             }
@@ -145,12 +146,13 @@ impl Nodes {
         self.all.iter_mut().enumerate().filter(|(_, node)| node.is_sentinel() == self.is_for_sentinels)
     }
 
-    /// Whether the chosen nodes need to log in to each other.
+    /// Whether the nodes to change have peers to authenticate to. Unreachable nodes count as peers.
     pub(super) fn have_links(&self) -> bool {
         self.chosen().count() + self.absent.len() > 1
     }
 
-    /// Fails unless every node reports its users and the credentials that it uses for other nodes.
+    /// Fails unless every node to change reports its ACL users and the credentials that it uses to connect to other
+    /// nodes.
     pub(super) fn require_users(&self) -> Result<(), Error> {
         let tells = |node: &Node, topic| node.setup.topics.contains_key(&topic);
         let is_silent = |node: &Node| {

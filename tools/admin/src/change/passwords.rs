@@ -15,7 +15,8 @@ use survey::setup::rules::{self, DEFAULT_USER};
 use survey::setup::{Command, SetupCategory, command};
 use survey::{Error, Interrupt};
 
-/// Sets the password in `auth` if it authenticates as user `name`. Nodes that require no password ignore it.
+/// Makes `auth` use `password` if `auth` logs in as user `name`, unless it may rely on a TLS client certificate.
+/// Sending a password is harmless on nodes that require none.
 pub(super) fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
     let may_use_certificate = auth.command().is_none() && auth.socket.tls.is_some();
     if !may_use_certificate && auth.user.as_deref().unwrap_or(DEFAULT_USER) == name {
@@ -85,7 +86,8 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
             "{error}. Its connections to other nodes may need the old password, so nothing has changed"
         )));
     }
-    // If the user had no password, Sentinels can authenticate only once the servers require one, so repeat the switch.
+    // If the user had no password, Sentinels can authenticate only once the servers require one, so switch the links
+    // again after the servers have changed.
     let is_first =
         nodes.chosen().any(|(_, node)| node.user(name).is_some_and(|old| rules::has(old, b"nopass")));
     let again = if is_first && has_sentinels { switch_links(nodes, name, password, &holders)? } else { None };
@@ -103,7 +105,8 @@ fn stage_of(action: &str, nodes: &Nodes, name: &str, holders: &[usize]) -> Stage
     stage
 }
 
-/// Returns the indexes of the nodes to update: the selected nodes, plus any Sentinels that share their password.
+/// Returns the indexes of the nodes to update: the selected nodes, plus any Sentinels on which user `name` has the same
+/// password, unless those Sentinels also monitor other masters.
 fn holders(nodes: &Nodes, name: &str) -> Result<Vec<usize>, Error> {
     nodes.require_users()?;
     if let Some((_, node)) = nodes.chosen().find(|(_, node)| node.user(name).is_none()) {
@@ -134,7 +137,7 @@ fn switch_links(
     let mut stage = Stage::new(title, &[SetupCategory::Directive], Some("masterauth"), []);
     for at in 0..nodes.all.len() {
         let node = &nodes.all[at];
-        // A master without `masterauth` needs it when it becomes a replica.
+        // Set `masterauth` even on a master that has none, provided that it has peers: it may become a replica later.
         let is_caller = match &node.setup.link {
             Some(link) if link.hash.is_none() && !nodes.have_links() => false,
             Some(link) if !link.name.is_empty() => link.name == name.as_bytes(),

@@ -1,4 +1,5 @@
-//! `change set-role` and `change delete-role`. The role's users get the same lockout checks as in `change set-user`.
+//! `change set-role` and `change delete-role`. Like `change set-user`, they refuse changes that would lock out this
+//! tool or break connections between nodes.
 
 use super::nodes::{Node, Nodes};
 use super::stages::{Stage, Step};
@@ -7,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 use survey::setup::{SetupCategory, command, rules};
 
-/// Roles are saved together with the users.
+/// The categories to save after a role change. Roles are saved together with the users.
 const SAVED: &[SetupCategory] = &[SetupCategory::Role, SetupCategory::User];
 
 pub(super) fn set(nodes: &mut Nodes, name: &str, wanted: &str) -> Result<Stage, Error> {
@@ -61,7 +62,7 @@ pub(super) fn delete(nodes: &Nodes, name: &str) -> Result<Stage, Error> {
     Ok(Stage::new(format!("Delete {}", SetupCategory::Role.naming(&[name])), SAVED, Some(name), steps))
 }
 
-/// Returns the users that have a role.
+/// Returns the users that have `role`.
 fn members(node: &Node, role: &str) -> Vec<String> {
     let users = node.setup.topics.get(&SetupCategory::User).into_iter().flatten();
     users
@@ -79,7 +80,7 @@ struct TrialRole<'a> {
 }
 
 impl<'a> TrialRole<'a> {
-    /// Fails unless the node accepts ACL DELROLE, which is needed to clean up.
+    /// Picks the temporary name. Fails unless the node accepts ACL DELROLE, which is needed to clean up.
     fn new(node: &mut Node, role: &'a str, wanted: &'a [u8]) -> Result<TrialRole<'a>, Error> {
         let temporary = format!("{}-{role}", users::trial_name());
         match node.client.request(&["ACL", "DELROLE", &temporary]) {
@@ -91,7 +92,7 @@ impl<'a> TrialRole<'a> {
         }
     }
 
-    /// Returns the rules as the node will list them.
+    /// Returns the new rules as the node's ACL LIST will show them.
     fn listed_rules(&self, node: &mut Node) -> Result<Vec<u8>, Error> {
         let temporary = self.temporary.as_bytes();
         let commands = [

@@ -1,4 +1,5 @@
-//! Carries out the steps of a change. A stage begins only when all nodes have finished and saved the one before it.
+//! Applies a change as a sequence of stages, each with one step per affected node. A stage begins only after all nodes
+//! have applied and saved the previous stage.
 
 use super::nodes::{Node, Nodes};
 use crate::args::change::ChangeTarget;
@@ -20,7 +21,7 @@ type CompletionCheck = Box<dyn Fn(&mut Node) -> Result<bool, Error>>;
 /// What one node does in a stage.
 pub(super) struct Step {
     node: usize,
-    /// Describes the difference, without secrets.
+    /// A description of the change, shown in the plan. It contains no secrets.
     text: String,
     commands: Vec<Command>,
     is_done: CompletionCheck,
@@ -46,7 +47,7 @@ impl Step {
 pub(super) struct Stage {
     title: String,
     pub saves: &'static [SetupCategory],
-    /// The user or directive that must be saved afterward, or `None` for all of them.
+    /// The user or directive to check for unsaved changes after saving, or `None` to check all of them.
     name: Option<String>,
     pub steps: Vec<Step>,
     pub losses: Vec<Loss>,

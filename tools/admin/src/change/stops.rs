@@ -1,5 +1,5 @@
-//! Predicts whether a directive change will make a node reject writes. The `directives` module checks `maxmemory`
-//! instead, because lowering it can also evict keys.
+//! Predicts whether a directive change will make a node reject writes. `maxmemory` is checked in the `directives`
+//! module instead, because lowering it can also evict keys.
 
 use super::nodes::Node;
 use client::{Info, attribute};

@@ -9,11 +9,11 @@ use survey::Error;
 use survey::setup::rules::{self, Credentials, DEFAULT_USER};
 use survey::setup::{Command, SetupCategory, command, differences, without_arguments};
 
-/// A client that relies on a user: this tool, a Sentinel or another node. After the change, it must still be able to
-/// authenticate and run its commands.
+/// A client that logs in as the ACL user being changed: this tool, a Sentinel or another node. After the change, the
+/// client must still be able to authenticate and run its commands.
 pub(super) struct DependentClient {
     who: String,
-    /// `None` if the client's password is unknown, in which case all of the user's passwords must be kept.
+    /// The client's credentials, or `None` if they are unknown, in which case all of the user's passwords must be kept.
     login: Option<Credentials>,
     commands: &'static [&'static str],
 }
@@ -127,7 +127,7 @@ pub(super) fn links(nodes: &Nodes, name: &str) -> Vec<DependentClient> {
     dependants.collect()
 }
 
-/// Fails if the new `masteruser` lacks a permission that the current one has and that connections between nodes need.
+/// Fails if switching to the new `masteruser` would lose a permission that connections between nodes need.
 pub(super) fn require_permissions_of_link(node: &mut Node, masteruser: &[u8]) -> Result<(), Error> {
     let Some(old) = node.setup.link.clone() else { return Ok(()) };
     let commands = if node.is_in_cluster { CLUSTER_LINK_COMMANDS } else { LINK_COMMANDS };
@@ -255,8 +255,8 @@ fn send_pipelined(node: &mut Node, commands: &[Command]) -> Result<Vec<Value>, E
     Ok(node.client.pipeline(&bytes, commands.len()).map_err(|error| error.at(&node.address))?)
 }
 
-/// Replaces the rule quoted in an error with its position, because it may be a password without its `>`. Command rules
-/// are left as they are.
+/// Replaces the rule quoted in an error with its position in `rules`, because the rule may be a password typed without
+/// the leading `>`. Command rules (starting with `+` or `-`) are left as they are.
 fn without_secrets(error: String, rules: &[u8]) -> String {
     let Some((start, (rule, reason))) =
         error.split_once('\'').and_then(|(a, b)| Some((a, b.rsplit_once("': ")?)))

@@ -20,14 +20,15 @@ const INTERNAL_COMMANDS: [&str; 4] = ["_ft.", "ft.internal_update", "search.", "
 /// Returns the errors and warnings that Balas would report at startup, given the directives and ACL LIST lines.
 type ConfigCheck = fn(&BTreeMap<String, String>, &[String]) -> (Vec<String>, Vec<String>);
 
-/// Callbacks into the server crates, which the tools cannot depend on.
+/// Checks implemented by the server crates. They are passed as callbacks because the tools cannot depend on those
+/// crates.
 #[derive(Clone, Copy)]
 pub struct ServerChecks {
     /// Whether Balas has a command, such as `get` or `config|get`.
     pub has_command: fn(&str) -> bool,
-    /// Whether a command can have several keys, which a cluster accepts only in one slot.
+    /// Whether a command can take several keys, which in a cluster must all hash to the same slot.
     pub needs_one_slot: fn(&str) -> bool,
-    /// Whether a user may replicate, given its ACL LIST line and the complete list.
+    /// Whether a user may run the replication commands, given the user's ACL LIST line and the full ACL LIST output.
     pub may_replicate: fn(&str, &[String]) -> bool,
     pub review: ConfigCheck,
 }

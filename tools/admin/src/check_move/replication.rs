@@ -15,8 +15,8 @@ pub(super) fn inspect(
     report: &mut Report,
 ) -> Result<(), ClientError> {
     for command in ["PSYNC", "REPLCONF"] {
-        // Without arguments, neither command has any effect. NOPERM also proves that the command exists, because a
-        // server looks it up before checking permissions.
+        // Probe without arguments, so that neither command has any effect. An arity error proves that the command
+        // exists. So does NOPERM, because a server looks up the command before checking permissions.
         match client.call(&[command]) {
             Err(ClientError::Reply(text)) if text.starts_with("NOPERM") || text.contains("wrong number") => {}
             Err(ClientError::Reply(_)) => {

@@ -28,7 +28,8 @@ pub(super) fn inspect_clients(
         report.add(Severity::Note, unchecked("was skipped because its reply could evict keys"));
         return Ok(());
     }
-    // Replication links keep the database of their last write, and subscribers use no keys.
+    // List only normal clients: a replication link just shows the database of its last write, and subscribers use no
+    // keys.
     let list = match client.call(&["CLIENT", "LIST", "TYPE", "normal"]) {
         Err(error) if error.is_unavailable() => {
             report.add(Severity::Note, unchecked("was rejected"));

@@ -44,9 +44,11 @@ const SPELLED_FREELY: [&[u8]; 4] =
     [b"maxmemory", b"maxmemory-clients", b"client-output-buffer-limit", b"notify-keyspace-events"];
 
 impl SettingsCopyPlan {
-    /// Plans to copy the majority's settings to a new member, unless `keeps_own` is set, and warns about any that are
-    /// not copied. Changes no node, but records the [planned](Member::planned) directives, which slot planning depends
-    /// on.
+    /// Plans to copy the settings that most nodes share to the member at index `new`, unless `keeps_own` is set. Adds a
+    /// warning for each setting that is not copied.
+    ///
+    /// No node is changed, but the [planned](Member::planned) directives are recorded, because slot planning depends on
+    /// them.
     pub(super) fn plan(
         cluster: &mut Cluster,
         new: usize,
@@ -162,8 +164,8 @@ fn note_directives(member: &mut Member, gaps: &[MissingSetting<'_>]) -> Result<(
     Ok(())
 }
 
-/// Whether the node should keep its own value: its memory limit suits its machine, and its AOF and password requirement
-/// must not be disabled.
+/// Whether the new node should keep its own value for this setting. An existing `maxmemory` is kept because it is sized
+/// for the node's machine, and copying must never disable the AOF or remove a password requirement.
 fn protects_node(gap: &MissingSetting<'_>) -> bool {
     match (gap.topic, gap.own) {
         (SetupCategory::Directive, Some(own)) => match gap.name {
@@ -195,7 +197,8 @@ pub(super) fn require_kept(member: &mut Member, before: &NodeSetup) -> Result<()
     let address = member.node.address.clone();
     let after = NodeSetup::of(&mut member.client)?;
     let mut gaps = alignment::gaps(&after, &[(&address, before)]);
-    // If the node had saved its directives, any difference is a deliberate edit of its config file.
+    // If the node can report unsaved changes, its directives were already verified as saved. Any difference is then a
+    // deliberate edit of its config file, so do not revert it.
     gaps.retain(|gap| gap.topic != SetupCategory::Directive || !before.tells_unsaved());
     let mut repairs = Vec::from_iter(gaps.iter().map(|gap| (gap.describe(), gap.command())));
     if !before.tells_unsaved() {

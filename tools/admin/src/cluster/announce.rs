@@ -1,7 +1,8 @@
-//! `announce`: makes a local cluster redirect its clients to mapped ports, such as the random ones of Testcontainers.
+//! `announce`: makes a local cluster redirect its clients to mapped ports, such as the random host ports that
+//! Testcontainers assigns.
 //!
-//! The nodes keep using their own addresses among themselves. So do the tools that open the directory afterward, see
-//! [`Auth::wants_internal_addresses`].
+//! The nodes keep using their internal addresses to reach each other, as do tools that later connect through the
+//! deployment directory. See [`Auth::wants_internal_addresses`].
 
 use crate::args::announce::{Announce, PortMapping};
 use client::Auth;
@@ -36,7 +37,8 @@ pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
 
     let port_directive =
         if dir.has_tls() { "cluster-announce-client-tls-port" } else { "cluster-announce-client-port" };
-    // Some clients take the IP address from CLUSTER NODES, and ignore the hostname.
+    // If the host is an IPv4 address, announce it as the IP too: some clients take the IP from CLUSTER NODES and ignore
+    // the hostname.
     let ip = if host.parse::<Ipv4Addr>().is_ok() { host } else { "" };
     let mut ports_by_id = BTreeMap::new();
     for member in &mut members {
@@ -58,7 +60,8 @@ pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
         wait_for("all nodes to learn the new addresses", TIMEOUT_MS, interrupt, || {
             member.refresh()?;
             let is_known = |(id, &port): (&String, &u16)| {
-                // A node that has been removed from the cluster still has its directory.
+                // Skip nodes that this member does not know. A node that was removed from the cluster still has a
+                // directory, so it is in our list.
                 member
                     .view
                     .by_id(id)
@@ -66,7 +69,7 @@ pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
             };
             Ok(ports_by_id.iter().all(is_known).then_some(()))
         })?;
-        // This must come last, or the node would redirect clients to the host "?".
+        // Prefer hostnames only once the node knows all of them, or it would redirect clients to the host "?".
         set(member, &["cluster-preferred-endpoint-type", "hostname"])?;
     }
     let addresses: Vec<String> = ports.values().map(|mapped| format!("{host}:{mapped}")).collect();
@@ -80,7 +83,7 @@ fn set(member: &mut Member, pairs: &[&str]) -> Result<(), Error> {
     member.request(&["CONFIG", "REWRITE"]).map(drop)
 }
 
-/// Returns the mapped port for the port of each node.
+/// Returns a map from each node's port to its mapped port. Fails unless every node is mapped exactly once.
 fn mapped_ports(dir: &DeploymentDir, mappings: &[PortMapping]) -> Result<BTreeMap<u16, u16>, Error> {
     let invalid = |problem: String| {
         let all: Vec<String> = dir.nodes.iter().map(|node| node.port.to_string()).collect();

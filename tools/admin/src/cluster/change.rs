@@ -33,7 +33,7 @@ const REPEAT_MS: u64 = 5000;
 
 const EARLIER_RUN: &str = "an earlier, interrupted operation was completed, as shown above.";
 
-/// The slots that need each repair.
+/// Slots, grouped by the repair that they need.
 type Repairs = BTreeMap<Repair, Vec<u16>>;
 
 pub(super) struct ClusterOperation<'a> {
@@ -93,8 +93,9 @@ impl<'a> ClusterOperation<'a> {
         Ok(())
     }
 
-    /// Runs the steps planned so far, which finish an interrupted operation. An interactive user approves them
-    /// separately, because the command's own plan depends on their result and may be declined.
+    /// Gets approval for the steps planned so far, which finish an interrupted operation, and calls `work` to run them.
+    /// These steps are approved separately, because the current command's plan depends on their result and the user may
+    /// still decline that plan.
     pub(super) fn finish_earlier_run(
         &mut self,
         work: impl FnOnce(&mut Self, &Approval) -> Result<(), Error>,
@@ -119,12 +120,13 @@ impl<'a> ClusterOperation<'a> {
         }
     }
 
-    /// Prints the plan. Returns `None` for a dry run.
+    /// Prints the plan and gets approval for it. Returns `None` for a dry run.
     pub(super) fn approve(&mut self, permit: &LossPermit) -> Result<Option<Approval>, Error> {
         std::mem::take(&mut self.plan).approve(permit, self.consent).map_err(|error| self.declined(error))
     }
 
-    /// Waits until `obstacle` returns nothing. Prints the reason if that takes more than a moment.
+    /// Polls `obstacle`, which returns a reason to keep waiting, until it returns `None`. Prints the reason if the wait
+    /// exceeds `QUIET_MS`.
     pub(super) fn wait(&mut self, obstacle: fn(&mut Cluster) -> Option<String>) -> Result<(), Error> {
         self.wait_at_most(steady::TIMEOUT_MS, obstacle)
     }
@@ -147,7 +149,7 @@ impl<'a> ClusterOperation<'a> {
         })
     }
 
-    /// Adds the repairs of all slots to the plan, and returns them.
+    /// Checks all slots, adds any necessary repairs to the plan, and returns those repairs.
     pub(super) fn plan_repairs(&mut self) -> Result<Repairs, Error> {
         let slots: Vec<u16> = (0..SLOT_COUNT as u16).collect();
         let repairs = find_repairs(&mut self.cluster, &slots, self.leaving.as_deref())?;
@@ -246,7 +248,7 @@ impl<'a> ClusterOperation<'a> {
         Ok(())
     }
 
-    /// Moves the slots of transfers between `masters`, and waits until all nodes agree.
+    /// Runs the slot transfers in `plan` between `masters`, and waits until all nodes agree on the new owners.
     pub(super) fn transfer(
         &mut self,
         masters: &[usize],
@@ -344,7 +346,7 @@ fn find_repairs(cluster: &mut Cluster, slots: &[u16], leaving: Option<&str>) -> 
     Ok(plans)
 }
 
-/// Returns a text such as `3 slots (1-2 9)`.
+/// Formats slots for display, as in `3 slots (1-2 9)`.
 fn slots_text(slots: &[u16]) -> String {
     let ranges = SlotRange::join(slots.iter().copied());
     let shown: Vec<String> = ranges.iter().take(RANGES_SHOWN).map(SlotRange::to_string).collect();

@@ -16,8 +16,8 @@ pub(super) fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     Survey::of_cluster(seed, auth, Scope::Cluster)
 }
 
-/// Like [`survey()`], but polls again if error and eviction rates are needed, or if it finds problems during a
-/// migration. Nodes briefly disagree when a migration finishes.
+/// Polls all nodes like [`survey()`], with a second poll if one is needed to compute error and eviction rates. Also
+/// polls again if problems appear during a migration, because nodes briefly disagree when a migration finishes.
 pub(super) fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     let mut survey = survey(seed, auth)?;
     if survey.needs_rates() {
@@ -75,7 +75,7 @@ pub(super) fn missing_nodes(addresses: &[Address], auth: &Auth) -> Result<Vec<St
             node.address
         ));
     }
-    // A node has no address if another node with a different ID has replied at its old address.
+    // `noaddr` means that a node with a different ID has replied at this node's address, so the original node is gone.
     for node in largest.view().nodes.iter().filter(|node| node.is("noaddr") && node.slot_count() > 0) {
         missing.push(format!("the owner of slots {} is gone", node.slots_text()));
     }

@@ -1,4 +1,5 @@
-//! `recover --data-from`: makes one node the master of its shard, whatever state the shard is in, and lets the others copy it.
+//! `recover --data-from`: makes one node the master of its shard, regardless of the shard's state, and resyncs the
+//! shard's other nodes from that node.
 
 use super::change::ClusterOperation;
 use crate::chosen_data::{self, COPY_TIMEOUT_MS, ShardNodeInfo};
@@ -90,7 +91,8 @@ fn holders(cluster: &mut Cluster, nodes: &[Node]) -> Vec<ShardNodeInfo> {
     nodes.iter().map(|node| (node.address.clone(), info(node))).collect()
 }
 
-/// Forces `member` to become a master. Falls back to TAKEOVER on Redis, Valkey and older releases, which lack RECOVER.
+/// Forces `member` to become a master with CLUSTER FAILOVER RECOVER. Falls back to TAKEOVER on Redis, Valkey and older
+/// Balas releases, which lack RECOVER.
 fn take_over(member: &mut Member) -> Result<(), Error> {
     match member.client.request(&["CLUSTER", "FAILOVER", "RECOVER"]) {
         Err(error)

@@ -40,12 +40,13 @@ impl Cleaner {
 
 impl Drop for Cleaner {
     fn drop(&mut self) {
-        // `wait` closes the child's standard input. The child prints its own errors.
+        // `wait` closes the child's standard input, which starts the cleanup. Ignore the result: the child prints its
+        // own errors.
         let _ = self.0.wait();
     }
 }
 
-/// A node's process, which can be recognized without its PID file.
+/// A node's process, with enough information to identify it after its PID file has been deleted.
 struct NodeProcess {
     pid: Pid,
     identity: ProcessIdentity,
@@ -63,7 +64,7 @@ impl NodeProcess {
     }
 }
 
-/// Waits until the standard input has ended or `path` is gone. Then kills the nodes, and removes `path`.
+/// Waits until standard input is closed or `path` is gone, then kills the nodes and removes `path`.
 pub(super) fn run(path: &Path) -> Result<(), Error> {
     if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX)) {
         return Err(Error::Usage(format!("{} was not created by 'balas cluster run'", path.display())));
@@ -78,7 +79,7 @@ pub(super) fn run(path: &Path) -> Result<(), Error> {
     let mut is_needed = true;
     while is_needed && path.exists() {
         is_needed = input_end.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout);
-        // Reading can fail while the directory is being removed.
+        // Ignore read errors: another process may be removing the directory.
         let find = |deployment| DeploymentDir::find(path, deployment);
         if let Ok(Some(dir)) = find(Deployment::Cluster).or_else(|_| find(Deployment::Sentinel)) {
             nodes.extend(dir.nodes.iter().filter_map(|node| Some((node.port, NodeProcess::of(node)?))));

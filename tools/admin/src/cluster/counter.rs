@@ -1,5 +1,5 @@
-//! A client that increments a key while its master is killed. Replicas apply increments in order, so the value after
-//! the failover shows how many acknowledged writes were lost.
+//! A client that increments a key while the key's master is being killed. Replicas apply increments in order, so the
+//! value after the failover shows how many acknowledged writes were lost.
 
 use client::{Client, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +29,7 @@ pub(super) fn increment_during<T>(
     })
 }
 
-/// Writes until `stop` is set, or the connection ends.
+/// Increments `key` until `stop` is set or the connection closes. Returns the last acknowledged value.
 fn increment(mut master: Client, key: &str, stop: &AtomicBool) -> u64 {
     let connection = master.connection();
     let mut acknowledged = 0;

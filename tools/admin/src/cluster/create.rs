@@ -18,8 +18,8 @@ const HEALTHY_TIMEOUT_MS: u64 = 60_000;
 pub(super) fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
     let mut draft = PlannedCluster::new(&args.nodes, usize::from(args.replicas), &args.login.auth()?)?;
     let plan = draft.plan()?;
-    // Permit the planned losses. The nodes have no keys, so only the function libraries of future replicas can be lost,
-    // and `--replicas` explicitly asks for those nodes to become copies of their masters.
+    // Allow the data loss that the plan lists. The nodes have no keys, so only the function libraries of future
+    // replicas can be lost, and `--replicas` explicitly asks for those nodes to become copies of their masters.
     let permit = LossPermit::of(&plan.losses);
     let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
     let survey = draft.create(&approval, interrupt)?;

@@ -1,7 +1,7 @@
 //! Opens the HTTP ports of a local cluster, for its dashboard.
 //!
-//! The port is enabled with CONFIG SET after startup. If it is in use, or the server lacks the directive, the node
-//! therefore still runs without a dashboard.
+//! Each port is enabled with CONFIG SET after startup, so that a node still starts (without a dashboard) if the port is
+//! in use or the server does not support `http-port`.
 
 use client::{Address, Auth, Client, ClientError, Info};
 use local::dir::NodeDir;
@@ -26,7 +26,7 @@ pub(super) fn open(node: &NodeDir, auth: &Auth) -> Result<Option<String>, Client
     Ok(port.map(|port| format!("{}://{}/", if has_tls { "https" } else { "http" }, Address::local(port))))
 }
 
-/// Returns the first of the ports on which the node can listen, or the error of the last one.
+/// Tries each of `ports` as the node's HTTP port. Returns the first that works, or the last error if none does.
 fn listen(client: &mut Client, ports: &[u16]) -> Result<Option<u16>, ClientError> {
     let mut outcome = Ok(None);
     for &port in ports {
@@ -47,7 +47,8 @@ pub(super) fn open_all(nodes: &[NodeDir], auth: &Auth) -> Option<String> {
     })
 }
 
-/// Returns the ports to try. HTTP listens on the `bind` addresses, so unless they are loopback, the user must opt in.
+/// Returns the HTTP ports to try. HTTP listens on the `bind` addresses, so it is enabled by default only if they are
+/// loopback addresses. Otherwise, the user must opt in by configuring a port.
 fn wanted_ports(port: u16, configured: Option<u16>, bind: &str) -> Vec<u16> {
     let usual = port.checked_add(PORT_OFFSET).unwrap_or_else(|| port - PORT_OFFSET);
     match configured {

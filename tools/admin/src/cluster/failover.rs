@@ -1,10 +1,10 @@
-//! `failover-test`: kills a master, measures how long its slots are not writable and how many acknowledged writes are
-//! lost, and restarts it.
+//! `failover-test`: kills a master (the victim), measures how long its slots are unwritable and how many acknowledged
+//! writes are lost, and then restarts the node.
 //!
 //! 1. Write 100 keys, and wait until the replicas have them.
 //! 2. Kill the master while a [client](super::counter) writes, and wait until a replica is promoted.
 //! 3. Check the state of the cluster and the keys, and count the client's lost writes.
-//! 4. Restart the node, also after an error. Check that it is a replica now, and check the cluster and the keys again.
+//! 4. Restart the victim, even after an error. Check that it rejoins as a replica, and recheck the cluster and keys.
 
 use super::{check, counter};
 use crate::args::FailoverTest;
@@ -27,7 +27,8 @@ const KEYS: usize = 100;
 /// The timeout for each step.
 const STEP_TIMEOUT_MS: u64 = 30_000;
 
-/// How long a new master may answer NOREPLICAS before the test concludes that it needs the old one as a replica.
+/// How long the new master may reply NOREPLICAS before we conclude that writes will resume only once the old master
+/// rejoins as a replica.
 const OTHER_REPLICAS_MS: u64 = 3000;
 
 struct FailoverRun<'a> {
@@ -36,11 +37,11 @@ struct FailoverRun<'a> {
     interrupt: &'a Interrupt,
     /// The master to kill.
     victim: &'a NodeDir,
-    /// The line of the victim in CLUSTER NODES before the test.
+    /// The victim's CLUSTER NODES entry from before the test.
     node: Node,
     /// The replicas of the victim.
     replicas: Vec<Address>,
-    /// All keys of the test begin with this prefix.
+    /// The prefix of all keys that the test writes.
     prefix: String,
     /// Whether the victim replicates synchronously and reports no replication warning. If so, a lost write fails the
     /// test.
@@ -55,7 +56,8 @@ struct Outage {
     promoted: Address,
     /// The time until the promoted replica replied as a master.
     promoted_ms: u64,
-    /// The time until its slots were writable again. `None` if the new master has too few replicas for that.
+    /// The time until the victim's slots were writable again. `None` if the new master has too few replicas to accept
+    /// writes.
     writable_ms: Option<u64>,
 }
 
@@ -88,7 +90,7 @@ pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Erro
     let restarted = launcher
         .start(test.victim)
         .and_then(|mut started| started.wait_ready(&auth, &Interrupt::default()).map(|()| started));
-    // The test does not depend on the dashboard.
+    // Ignore errors: the test does not depend on the dashboard.
     let _ = super::dashboard::open(test.victim, &auth);
     let (outage, WriteCounts { acknowledged, lost }) = outage?;
     restarted?;
@@ -193,7 +195,7 @@ impl<'a> FailoverRun<'a> {
         owned.next().expect("the victim has slots, and there is a key for every slot")
     }
 
-    /// Returns another key in the slot of the probe key.
+    /// Returns the key that the writing client increments. A hash tag puts it in the same slot as `probe_key`.
     fn counter_key(&self) -> String {
         format!("{}:counter:{{{}}}", self.prefix, self.probe_key())
     }
@@ -242,7 +244,7 @@ impl<'a> FailoverRun<'a> {
         Ok((outage, self.report_losses(acknowledged)?))
     }
 
-    /// Compares the counter with the highest value that the victim acknowledged.
+    /// Counts and prints the lost writes by comparing the counter with the highest value that the victim acknowledged.
     fn report_losses(&self, acknowledged: u64) -> Result<WriteCounts, Error> {
         let key = self.counter_key();
         let kept = self.router().call(&key, &["GET", &key])?.text().parse().unwrap_or(0);
@@ -253,7 +255,7 @@ impl<'a> FailoverRun<'a> {
         Ok(WriteCounts { acknowledged, lost })
     }
 
-    /// Kills the victim. Then repeats a write on its replicas until one of them answers as the master.
+    /// Kills the victim, then retries a write on its replicas until one of them has been promoted.
     fn kill_and_wait(&self) -> Result<Outage, Error> {
         let probe = ["SET", &self.probe_key(), "probe", "EX", "60"];
         let replicas = self.replicas.iter().map(|address| Client::open(address, self.auth));
@@ -304,8 +306,8 @@ impl<'a> FailoverRun<'a> {
         }
     }
 
-    /// Waits until the restarted node is a replica and the cluster is healthy, and checks the keys. In a
-    /// synchronous shard, that includes being in the in-sync set.
+    /// Waits until the restarted node is a replica and the cluster is healthy, then checks the keys. With synchronous
+    /// replication, the node must also have rejoined the in-sync set.
     fn verify_return(&self) -> Result<(), Error> {
         let address = &self.node.address;
         wait_for(&format!("{address} to be a replica"), STEP_TIMEOUT_MS, self.interrupt, || {
@@ -320,7 +322,7 @@ impl<'a> FailoverRun<'a> {
     fn clean_up(&self) {
         let mut router = self.router();
         for key in (0..KEYS).map(|i| self.key(i)).chain([self.probe_key(), self.counter_key()]) {
-            // Errors are ignored, because a remaining key does no harm.
+            // Ignore errors: a leftover test key is harmless.
             let _ = router.call(&key, &["DEL", &key]);
         }
     }

@@ -1,4 +1,5 @@
-//! What `status` and `check` do differently for a local deployment, which may be a standalone server or be stopped.
+//! Wraps `status` and `check` to handle local deployments, which may consist of a standalone server or have stopped
+//! nodes.
 
 use super::report::Report;
 use super::{check, status};

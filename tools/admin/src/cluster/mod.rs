@@ -1,4 +1,4 @@
-//! The commands `balas cluster …`. Each has its own module, except `down`.
+//! Dispatches the `balas cluster` subcommands.
 
 mod change;
 mod align;
@@ -36,7 +36,7 @@ pub(crate) fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
     let result = match command {
         ClusterCommand::Run(args) => return run::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Control(args) => control::run(&args, &Interrupt::catch_signals()?),
-        // The cleaner ignores signals, because it must outlive `run`.
+        // Catch and ignore signals, because the cleanup process must outlive `balas cluster run`.
         ClusterCommand::CleanUp { dir } => Interrupt::catch_signals().and_then(|_| cleaner::run(&dir)),
         ClusterCommand::TiedNode { parent, command } => Err(process::exec_tied_to(parent, &command)),
         ClusterCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),

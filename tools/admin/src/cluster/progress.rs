@@ -1,4 +1,4 @@
-//! The progress bar of the commands that move slots, and its estimate of the remaining time.
+//! A progress bar, with an estimate of the remaining time, for commands that move slots.
 
 use client::printable;
 use common::print_line;
@@ -12,7 +12,7 @@ use survey::clock::Stopwatch;
 const MEASURED_MS_MIN: u64 = 1000;
 /// The length of the sliding window over which the speed is measured.
 const WINDOW_MS: u64 = 30_000;
-/// After this time without progress, there is no estimate.
+/// The estimate is hidden after this long without progress.
 const STALLED_MS: u64 = 3000;
 /// The minimum interval between speed samples, and between text updates.
 const UPDATE_MS: u64 = 100;
@@ -20,7 +20,8 @@ const UPDATE_MS: u64 = 100;
 /// Measures the rate of progress over a sliding window.
 #[derive(Default)]
 struct Speed {
-    /// Pairs of a timestamp and the work done by then. Time before the first progress is excluded.
+    /// Samples of (time in milliseconds, total work done). Sampling starts at the first progress event, so setup time
+    /// does not skew the rate.
     samples: VecDeque<(u64, u64)>,
 }
 
@@ -41,7 +42,7 @@ impl Speed {
     }
 }
 
-/// Counts slots and keys.
+/// Tracks how many slots and keys have been moved.
 #[derive(Default)]
 struct Progress {
     slots: u64,

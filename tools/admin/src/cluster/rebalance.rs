@@ -74,8 +74,9 @@ pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> 
     Ok(())
 }
 
-/// Returns a master's weight. A weight given for a replica applies to its master, because they may have swapped roles.
-/// Weight 0 is an exception: that replica may be a drained master that now follows the new owner of its slots.
+/// Returns a master's weight, which defaults to 1. A weight given for a replica applies to its master, because the two
+/// may have swapped roles. This does not hold for weight 0: the replica may be a drained master that now replicates the
+/// new owner of its slots, and that owner must not be drained too.
 fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
     let applies = |(id, weight): &&(String, f32)| {
         cluster.node(master).id == *id || (*weight > 0.0 && cluster.successor(id) == Some(master))

@@ -1,7 +1,7 @@
-//! `recover`: replaces lost masters that the cluster does not replace by itself.
+//! `recover`: promotes the replicas of unreachable masters when the cluster does not fail over by itself.
 //!
 //! 1. Wait until all reachable nodes report these masters as failed.
-//! 2. Show their replicas, the one to promote, and what may be lost, and ask the user.
+//! 2. Show each master's replicas, the replica to promote and the possible data loss, and ask for confirmation.
 //! 3. Replan, because the user may have been slow to answer, and promote the replicas if the plan still holds.
 //!
 //! The command keeps no state, so it can be resumed by running it again.
@@ -44,7 +44,7 @@ pub(super) fn run(args: &Recover) -> Result<(), Error> {
     print_plan(&outage, &named);
     let confirmed = promotions(&outage, &named);
     let noun = if confirmed.len() == 1 { "replica" } else { "replicas" };
-    // Only the user can know that the masters are stopped, so even scripts must confirm.
+    // Require confirmation even in non-interactive runs: only the user can know that the masters are really stopped.
     let question = (!confirmed.is_empty()).then(|| format!("Promote {} {noun}?", confirmed.len()));
     let plan = Plan { losses: losses(&outage, &named), ..Plan::default() };
     let Some(approval) = plan.approve_asking(question.as_deref(), &permit(&outage, &named), args.consent)?
@@ -104,8 +104,8 @@ fn losses(outage: &Outage, named: &[Node]) -> Vec<Loss> {
     outage.shards.iter().filter_map(loss).collect()
 }
 
-/// Returns the permitted losses. Any promotion may lose recent writes, but only `--promote` may lose all of a shard's
-/// keys.
+/// Returns the data loss that this command may cause. Any promotion may lose recent writes, but losing all of a shard's
+/// keys is allowed only if the user named the replica with `--promote`.
 fn permit(outage: &Outage, named: &[Node]) -> LossPermit {
     LossPermit::to_delete(outage.shards.iter().map(|shard| {
         let keys = Keys::of_slots(shard.master.each_slot());
@@ -205,7 +205,7 @@ fn risk(shard: &LostShard, chosen: &Candidate) -> String {
     text
 }
 
-/// Describes a node that does not know the new masters.
+/// Returns a reason to keep waiting if any node has not yet learned of the new masters.
 fn unsettled(cluster: &mut Cluster, promotions: &[Promotion]) -> Option<String> {
     cluster.members.iter().find_map(|member| {
         let mut old = promotions.iter().filter_map(|promotion| member.view.by_id(&promotion.master));
@@ -214,7 +214,8 @@ fn unsettled(cluster: &mut Cluster, promotions: &[Promotion]) -> Option<String> 
     })
 }
 
-/// Describes a node that does not serve its slots.
+/// Returns a reason to keep waiting if the nodes disagree, or if one reports the cluster as down although all slots are
+/// covered.
 fn not_serving(cluster: &mut Cluster) -> Option<String> {
     steady::disagreement(cluster).or_else(|| {
         let has_all_slots = cluster.uncovered().is_empty();
@@ -225,7 +226,7 @@ fn not_serving(cluster: &mut Cluster) -> Option<String> {
     })
 }
 
-/// Waits until the cluster is available, and prints the remaining steps. Fails if a shard still has no master.
+/// Waits until the cluster is available, and tells the user what to do next. Fails if a shard still has no master.
 fn conclude(changer: &mut ClusterOperation<'_>, before: &Outage) -> Result<(), Error> {
     let left = Outage::of(&mut changer.cluster)?.shards;
     if left.is_empty() {

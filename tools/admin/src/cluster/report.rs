@@ -1,4 +1,4 @@
-//! The state of a cluster as JSON, for `--json`. Programs read it, so fields are only added, never changed.
+//! The cluster report printed by `--json`. Programs parse it, so fields may be added but never changed.
 
 use client::topology::Node;
 use client::{Address, Info};
@@ -35,9 +35,9 @@ struct NodeReport {
     hits: Option<u64>,
     misses: Option<u64>,
     preserved_sets: Option<u64>,
-    /// Null for a master, and for a replica without a link to its master.
+    /// The replication lag. Null for a master, and for a replica that is disconnected from its master.
     lag_bytes: Option<u64>,
-    /// Null if the node and its shard are asynchronous.
+    /// The state of synchronous replication. Null if neither the node nor its shard uses it.
     in_sync: Option<InSync>,
 }
 

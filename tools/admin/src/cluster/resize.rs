@@ -37,7 +37,8 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     if args.replica {
         changer.wait(steady::obstacle)?;
         let id = Member::connect_checked(&args.node, &changer.cluster.auth)?.node.id;
-        // On timeout, assume that the missing node will not return, and continue.
+        // Wait if the choice of master depends on an unreachable node. On timeout, assume that the node will not
+        // return, and continue.
         changer
             .wait_at_most(steady::TIMEOUT_MS, |cluster| doubt_about_master(cluster, &id))
             .or_else(|_| interrupt.check())?;
@@ -55,7 +56,7 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     };
     let mut facts = facts_of(&mut changer.cluster);
     let receiver = match known {
-        // If the node has failed over since an earlier run, its successor gets the remaining slots.
+        // If the node has failed over since an earlier run, the master that replaced it gets the remaining slots.
         Some(known) => changer.cluster.successor(&facts.node(known).id),
         None => {
             facts.0[subject].standing = Membership::New;
@@ -117,7 +118,7 @@ fn finish_meeting(changer: &mut ClusterOperation<'_>, address: &Address) -> Resu
     }
 }
 
-/// Returns the master of the new node, if it becomes a replica.
+/// Returns the index of the master that the new node will replicate, or `None` if the node joins as a master.
 fn choose_master(
     changer: &mut ClusterOperation<'_>,
     args: &AddNode,
@@ -164,12 +165,13 @@ fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
         let reason = "belongs to the cluster, but has not answered at its address there";
         return Err(Error::refused(&new.node.address, reason));
     }
-    // The node may already know this cluster's nodes, if an earlier run was interrupted or it was removed while down.
-    // Only unrelated nodes disqualify it.
+    // The node may already know members of this cluster, if an earlier run was interrupted or the node was removed
+    // while down. Reject it only for knowing nodes outside the cluster.
     let is_stranger =
         |line: &Node| !["myself", "handshake", "noaddr"].iter().any(|flag| line.is(flag)) && !is_known(line);
     let content = if new.node.master.as_ref().is_some_and(|id| cluster.successor(id).is_some()) {
-        // Any unfamiliar nodes that this replica knows are former members.
+        // The node replicates a member of this cluster, so accept it. Any other nodes that it knows must be former
+        // members.
         None
     } else if new.view.nodes.iter().any(is_stranger) {
         Some("knows other nodes")
@@ -265,7 +267,7 @@ fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
     let permit = LossPermit::to_delete(args.abandon_unreachable.then(|| AffectedData::Keys(Keys::all())));
     let Some(approval) = changer.approve(&permit)?.filter(|_| !repairs.is_empty()) else { return Ok(()) };
     if args.abandon_unreachable {
-        // A master may have come back while we were waiting for confirmation.
+        // Check again: a master may have come back while we were waiting for confirmation.
         changer.wait(steady::obstacle_to_abandoning)?;
     }
     changer.repair(&repairs, &approval)?;

@@ -5,8 +5,8 @@
 //!  master    hands over ──▶  the same steps, as a replica                                      ──▶ takes its slots back
 //! ```
 //!
-//! Each step rereads the roles, and requires a cluster without [obstacles](handover::obstacle) before and after it
-//! runs.
+//! Each step rereads the roles. Before and after each step, the cluster must be stable enough for a failover, as
+//! determined by the [readiness check](handover::obstacle).
 
 use super::align;
 use super::change::ClusterOperation;
@@ -24,7 +24,7 @@ use survey::clock::wait_for;
 use survey::setup::NodeSetup;
 use survey::{Error, Interrupt};
 
-/// The length of the node ID prefixes in the instructions for resuming.
+/// The length of the shortened node IDs in the `--only` hint that is printed after a failure.
 const SHORT_ID_LEN: usize = 8;
 
 struct RollingRestart<'a> {
@@ -121,7 +121,7 @@ impl RollingRestart<'_> {
         })
     }
 
-    /// Waits until the shard of a former master works without it.
+    /// Waits until the demoted master `id` can be taken offline without affecting its shard.
     fn wait_until_dispensable(&mut self, id: &str) -> Result<(), Error> {
         self.changer
             .wait_at_most(self.timeout_ms, |cluster| handover::obstacle_without(cluster, Some(id)))?;
@@ -137,7 +137,8 @@ impl RollingRestart<'_> {
         handover::promote(&mut self.changer.cluster, replica, self.timeout_ms, self.changer.interrupt)
     }
 
-    /// Returns the replica that replaces a master with slots, if possible one that has been restarted.
+    /// Picks the replica to promote while `member` restarts, preferring one that has already been restarted. Returns
+    /// `None` if `member` has no slots or no replicas.
     fn successor(&self, member: usize) -> Option<usize> {
         let cluster = &self.changer.cluster;
         let master = Some(cluster.node(member)).filter(|node| node.slot_count() > 0)?;
@@ -166,7 +167,7 @@ impl RollingRestart<'_> {
         ))
     }
 
-    /// Runs the command, and waits until the node is back and has caught up.
+    /// Runs the user's restart command, and waits until the node is back and has caught up.
     fn restart(&mut self, id: &str) -> Result<(), Error> {
         let interrupt = self.changer.interrupt;
         let member = self.member(id)?;
@@ -227,7 +228,7 @@ impl RollingRestart<'_> {
     }
 }
 
-/// Returns the INFO of the members that answer, by their IDs.
+/// Returns the INFO reply of each reachable member, keyed by node ID.
 fn infos(cluster: &mut Cluster) -> BTreeMap<String, Info> {
     cluster
         .members

@@ -1,5 +1,5 @@
-//! Exchanges the roles of masters and replicas. `failover` does it in one shard. `rebalance --roles` spreads the masters
-//! over the machines, with one handover after the other.
+//! Swaps the roles of masters and replicas. `failover` does so for one shard. `rebalance --roles` spreads the masters
+//! evenly across machines, one failover at a time.
 
 use super::change::ClusterOperation;
 use crate::args::roles::Failover;
@@ -63,7 +63,7 @@ pub(super) fn run(changer: &mut ClusterOperation<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the nodes with the addresses at which they know each other.
+/// Returns a view of the cluster in which each node has the address that its peers use to reach it.
 fn known_view(changer: &ClusterOperation<'_>) -> View {
     let cluster = &changer.cluster;
     let mut nodes: Vec<Node> =

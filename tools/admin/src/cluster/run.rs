@@ -70,7 +70,7 @@ fn variables(dir: &DeploymentDir) -> Vec<(String, OsString)> {
         let files = dir.nodes[0].files_for_clients().into_iter();
         variables.extend(files.map(|(option, path)| (format!("BALASCLI_{}", option.to_uppercase()), path)));
     }
-    // A password need not be UTF-8.
+    // Convert with `path_of` to restore the raw bytes, because a password may not be valid UTF-8.
     variables.into_iter().map(|(name, value)| (name, config::path_of(&value).into())).collect()
 }
 
@@ -87,7 +87,7 @@ fn wait(
         }
         if interrupt.count() > passed_on {
             passed_on = interrupt.count();
-            // A terminal sends Ctrl-C to the command, too.
+            // Do not forward SIGINT when in the foreground: the terminal has already sent Ctrl-C to the command.
             let signal =
                 interrupt.last_signal().filter(|&signal| signal != Signal::SIGINT || !is_in_foreground());
             kill(Pid::from_raw(child.id() as i32), signal)?;

@@ -17,7 +17,7 @@ const WRITES: usize = 1000;
 const READS: usize = 500;
 const HITS_PERCENT_MIN: usize = 95;
 
-/// Collects the results of the checks, and prints each unless JSON is wanted.
+/// Collects the results of the checks, printing each one unless `--json` was passed.
 struct CheckResults {
     is_json: bool,
     checks: Vec<serde_json::Value>,
@@ -46,7 +46,7 @@ pub(super) fn run(args: &Test) -> Result<(), Error> {
     let survey = check::survey(seed, auth)?;
     let mut router = Router::new(seed, auth);
     router.set_owners(survey.view());
-    // Each run has its own keys. They expire, in case the run is killed before it deletes them.
+    // The PID gives each run its own keys. The keys have a TTL in case the run is killed before deleting them.
     let prefix = format!("balas:test:{}", std::process::id());
     let plan = Plan::of_steps([format!("Write, read and delete temporary keys named {prefix}:*.")]);
     let Some(_) = plan.approve_briefly(&LossPermit::default(), args.consent)? else { return Ok(()) };
@@ -100,7 +100,7 @@ fn state(survey: &Survey, score: &mut CheckResults) {
 
 fn commands(router: &mut Router, prefix: &str, score: &mut CheckResults) {
     let (key, counter) = (&format!("{prefix}:key"), &format!("{prefix}:counter"));
-    // The counter expires, too. The checks below report any error.
+    // Create the counter up front to give it a TTL. Ignore errors here, because the checks below will report them.
     let _ = router.call(counter, &["SET", counter, "0", "EX", "60"]);
     let mut expect = |name: &str, key: &str, args: &[&str], expected: Value| {
         let outcome = match router.call(key, args) {
@@ -136,7 +136,7 @@ fn latency(survey: &Survey, auth: &Auth) -> Result<String, String> {
     if average_us < PING_AVERAGE_US_MAX { Ok(text) } else { Err(format!("{text}, 5 ms or more")) }
 }
 
-/// Writes keys, reads a random part of them, and checks that nearly all reads find their key.
+/// Writes keys, reads back a random sample, and checks that nearly all reads are hits.
 fn hits(router: &mut Router, prefix: &str) -> Result<String, String> {
     let key = |i: usize| format!("{prefix}:{i}");
     let hits = count_hits(router, &key);

@@ -16,7 +16,7 @@ pub(super) struct ResizeRunner<'a, 'i> {
     pub changer: &'a mut ClusterOperation<'i>,
     /// The node data used for planning. Its indexes match the cluster's members only until a step reloads the cluster.
     pub facts: ResizePlanner,
-    /// The node that is added or removed, and its address in messages.
+    /// The index in `facts` of the node being added or removed. Messages refer to the node by the address in `name`.
     pub subject: usize,
     pub name: &'a Address,
     pub waits_for_data: bool,
@@ -34,13 +34,13 @@ impl ResizeRunner<'_, '_> {
         self.confirm(steps.contains(&Step::Leave)).map(|()| true)
     }
 
-    /// Polls the members until all of them know the node or, if it `has_left`, none does. The steps have already
-    /// verified its role and slots.
+    /// Polls the members until all of them know the added node or, if `has_left` is set, until none knows the removed
+    /// node. The steps have already verified the node's role and slots.
     fn confirm(&mut self, has_left: bool) -> Result<(), Error> {
         let id = &self.facts.node(self.subject).id;
         let name = self.name;
         if has_left {
-            // The node has been reset, so it cannot be used to reach the cluster.
+            // Stop polling the removed node: it has been reset, so it no longer knows the cluster.
             self.changer.cluster.members.retain(|member| member.node.id != *id);
         }
         if self.changer.cluster.members.is_empty() {
@@ -161,12 +161,12 @@ fn prepare_to_join(
     let cluster = &mut changer.cluster;
     cluster.members[new].refresh()?;
     if !cluster.node(new).is_master() {
-        // The node does not know that it was removed earlier.
+        // The node is a former replica that never learned of its removal, so reset it first.
         membership::reset(cluster, new, approval, changer.interrupt)?;
         cluster.members[new].refresh()?;
     }
     let [first, new] = cluster.pair(0, new);
-    // A master with too few replicas rejects writes, so its functions are copied later, during slot migration.
+    // If the new master has too few replicas, it rejects writes, so defer copying the functions until slot migration.
     let gets_functions = stays_master && !new.lacks_replicas();
     if membership::renew_id(new)? {
         print_line!("{} has been in a cluster before. Its new ID is {}.", new.node.address, new.node.id);
@@ -203,7 +203,7 @@ fn warning_of_refusals(cluster: &mut Cluster, replica: &Node) -> Option<String> 
     Some(format!("Warning: {} will then reject writes because of {directive}.", cluster.node(master).address))
 }
 
-/// Makes the cluster and a node forget each other. `node` is its CLUSTER NODES entry from before its slots were moved.
+/// Makes the cluster and `node` forget each other. `node` is the CLUSTER NODES entry from before its slots were moved.
 fn leave(
     cluster: &mut Cluster,
     node: &Node,

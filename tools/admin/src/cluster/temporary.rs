@@ -15,7 +15,8 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use survey::{Error, Interrupt};
 
-/// Startup is retried with new ports, because another program can take a free port before the node binds it.
+/// The maximum number of startup attempts. Each uses new ports, because another program can take a free port before the
+/// node binds it.
 const ATTEMPTS_MAX: usize = 3;
 
 pub(super) struct TempDeployment<'a> {
@@ -58,7 +59,7 @@ impl<'a> TempDeployment<'a> {
         Ok(temporary)
     }
 
-    /// Replaces all nodes by new ones, with the same ports and certificates.
+    /// Replaces all nodes with new ones that use the same ports and certificates.
     pub(super) fn renew(&mut self) -> Result<(), Error> {
         self.local.kill(|_| true);
         self.local.dir.nodes.iter().try_for_each(|node| dir::remove(&node.path))?;

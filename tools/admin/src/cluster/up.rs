@@ -1,9 +1,9 @@
-//! `up`: starts a local cluster, which is new or already exists in the directory.
+//! `up`: starts the local cluster in a directory, creating it if necessary.
 //!
 //! 1. Find the cluster in the directory, or create the directories of a new one. Renew certificates that expire soon.
-//! 2. Start all nodes that do not run.
+//! 2. Start all nodes that are not running.
 //! 3. Create the cluster if it is new, and wait until it is healthy.
-//! 4. Open the HTTP ports, and print the nodes. With `--detach`, end here.
+//! 4. Open the HTTP ports, and print the nodes. With `--detach`, exit here.
 //! 5. Print the state until Ctrl-C, and then stop all nodes.
 
 use super::check;
@@ -21,7 +21,7 @@ use operations::plan::{Plan, PlannedMaster, split_slots};
 use serde_json::json;
 use survey::{Error, Interrupt, Survey};
 
-/// The timeout for an existing cluster to become healthy. It may need elections, and replicas that resync.
+/// How long to wait for an existing cluster to become healthy, allowing time for elections and replica resyncs.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
 pub(super) fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
@@ -113,7 +113,7 @@ fn layout(nodes: usize, masters: usize) -> Plan {
     Plan { masters: split_slots(masters).into_iter().enumerate().map(master).collect() }
 }
 
-/// Whether the nodes have formed no cluster. This happens if an earlier `up` was killed early.
+/// Whether the nodes have yet to form a cluster, which happens if a previous `up` was killed before joining them.
 fn are_separate(addresses: &[Address], auth: &Auth) -> Result<bool, Error> {
     for address in addresses {
         let info = Client::open(address, auth)?.cluster_info()?;

@@ -1,9 +1,9 @@
-//! The groups in which the help lists the commands, and the examples of each command.
+//! The command groups and usage examples shown in the help.
 
 use super::{full_name, walk};
 use clap::Command;
 
-/// The name of a command after `balas`, and the arguments of its examples.
+/// A command's name (without `balas`) and the arguments of each of its examples.
 type Entry = (&'static str, &'static [&'static str]);
 
 #[rustfmt::skip]
@@ -93,7 +93,7 @@ fn is_for((name, _): &Entry, command: &Command) -> bool {
     full_name(command).trim_start_matches("balas").trim_start() == *name
 }
 
-/// Returns the commands below `parent`, by the titles of their groups.
+/// Returns the subcommands of `parent` at any depth, grouped under their help headings.
 pub(super) fn groups(parent: &Command) -> Vec<(&'static str, Vec<&Command>)> {
     let below = &walk(parent)[1..];
     let find = |entry| below.iter().copied().find(|command| is_for(entry, command));

@@ -4,16 +4,16 @@ use super::{about, full_name, guide};
 use clap::Command;
 use std::process::ExitCode;
 
-/// Help is wrapped to the terminal, but longer lines are hard to read.
+/// The maximum width of the help, in columns. It applies even on wider terminals, because long lines are hard to read.
 const WIDTH_MAX: usize = 100;
 
 pub(super) fn print(command: &Command) -> ExitCode {
-    // Printing fails only if the output is closed.
+    // Ignore errors: printing fails only if stdout is closed.
     let _ = of(command).print_help();
     ExitCode::SUCCESS
 }
 
-/// Returns a command whose help has the groups of its subcommands, and its examples.
+/// Returns a copy of `command` whose help shows examples and lists the subcommands in groups.
 pub(super) fn of(command: &Command) -> Command {
     let style = command.get_styles().get_header();
     let mut sections = format!("{style}Examples:{style:#}\n  {}\n\n", guide::examples(command).join("\n  "));
@@ -38,7 +38,7 @@ pub(super) fn of(command: &Command) -> Command {
         .help_template(template)
 }
 
-/// Returns a line for each form of a command. All but the first are indented.
+/// Returns the command's usage lines, without the `Usage: ` prefix. All lines but the first are indented.
 pub(super) fn usage(command: &Command) -> String {
     command.clone().render_usage().to_string().trim_start_matches("Usage: ").to_owned()
 }

@@ -23,7 +23,7 @@ use std::process::ExitCode;
 
 pub(crate) use parse::parse;
 
-/// Returns all commands and options for users.
+/// Returns the tree of all user-visible commands and options.
 fn tree() -> Command {
     let mut tree = visible(&definitions(), |_, _| true);
     tree.build();
@@ -40,7 +40,8 @@ fn definitions() -> Command {
         )
 }
 
-/// Copies a command without its hidden parts, because clap would complete them.
+/// Copies a command without its hidden subcommands and arguments, which clap would otherwise offer in shell
+/// completions. Arguments that `keeps` rejects are omitted too.
 fn visible(command: &Command, keeps: fn(&Command, &Arg) -> bool) -> Command {
     let inner = command.get_subcommands().filter(|inner| !inner.is_hide_set());
     let mut copy = Command::new(command.get_name().to_owned())
@@ -75,7 +76,7 @@ fn about(command: &Command) -> String {
     command.get_about().map(ToString::to_string).unwrap_or_default()
 }
 
-/// Whether `balas WORDS…` is a command, or asks for the help of one.
+/// Whether `balas WORDS…` names a command or requests help.
 pub fn is_command(words: &[&str]) -> bool {
     let mut names = words.iter().take_while(|word| **word != "help");
     names.try_fold(&definitions(), |command, name| command.find_subcommand(name)).is_some()
@@ -90,7 +91,7 @@ pub(crate) fn completion_script(shell: Shell) -> String {
     String::from_utf8_lossy(&script).into_owned()
 }
 
-/// Prints the help of one of [`stock::commands`].
+/// Prints the help for a Redis-compatible command from [`stock::commands`].
 pub(crate) fn print_help(command: &Command) -> ExitCode {
     help::print(&command.clone().bin_name(format!("balas {}", command.get_name())))
 }

@@ -1,4 +1,4 @@
-//! Parses the arguments, and prints the help or the error if they give no command to run.
+//! Parses the command line, and prints help and usage errors.
 
 use super::{full_name, help, suggest, tree};
 use crate::args::Command;
@@ -70,7 +70,7 @@ fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bo
             );
         }
         _ => {
-            // clap also suggests hidden options.
+            // Remove clap's suggestion if it names a hidden option.
             if let Some(name) = text_of(&error, ContextKind::SuggestedArg).strip_prefix("--")
                 && !command.get_arguments().any(|arg| arg.get_long() == Some(name))
             {
@@ -80,7 +80,7 @@ fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bo
             print_error!("{}", error.to_string().trim_end());
         }
     }
-    // `diff` needs another error code, because its exit code 1 means that the data differs.
+    // `diff` uses a different exit code for errors, because 1 means that the data differs.
     if begins_with("diff") { ExitCode::from(backup::diff::ERROR_EXIT_CODE) } else { ExitCode::FAILURE }
 }
 

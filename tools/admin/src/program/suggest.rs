@@ -4,7 +4,7 @@ use super::{full_name, stock, walk};
 use clap::Command;
 use common::invocation::program;
 
-/// What other programs call our commands.
+/// Each command's name, paired with the names that other programs use for the same operation.
 const SYNONYMS: &[(&str, &[&str])] = &[
     ("up", &["start"]),
     ("down", &["stop", "destroy"]),
@@ -30,7 +30,7 @@ fn distance(word: &str, name: &str) -> Option<usize> {
     (errors <= (name.len() / 3).clamp(1, 3)).then_some(errors)
 }
 
-/// Returns the values whose names are closest to `word`.
+/// Given `(name, value)` pairs, returns the values whose names have the smallest edit distance to `word`.
 fn closest<'a>(word: &str, names: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<&'a str> {
     let near = Vec::from_iter(names.filter_map(|(name, value)| Some((distance(word, name)?, value))));
     let least = near.iter().map(|(errors, _)| *errors).min();
@@ -40,7 +40,7 @@ fn closest<'a>(word: &str, names: impl Iterator<Item = (&'a str, &'a str)>) -> V
     values
 }
 
-/// Suggests commands below `parent` for `word`, by their full names.
+/// Returns the full names of the subcommands of `parent`, at any depth, that best match `word`.
 pub(crate) fn commands<'a>(parent: &'a Command, word: &str) -> Vec<&'a str> {
     let names = walk(parent).into_iter().skip(1).flat_map(|command| {
         let synonyms =
@@ -51,7 +51,7 @@ pub(crate) fn commands<'a>(parent: &'a Command, word: &str) -> Vec<&'a str> {
     closest(word, names)
 }
 
-/// Suggests a long option for `name`. Neither includes the leading dashes.
+/// Suggests the long option closest to `name`. Both `name` and the result omit the leading dashes.
 pub(crate) fn option<'a>(command: &'a Command, name: &str) -> Option<&'a str> {
     let names = command.get_arguments().filter_map(|arg| arg.get_long());
     closest(name, names.map(|name| (name, name))).first().copied()
@@ -68,8 +68,8 @@ pub(crate) fn directive(name: &str) -> Option<&'static str> {
     closest(&name.replace('_', "-"), names).first().copied().filter(|meant| *meant != name)
 }
 
-/// Returns advice for an unknown directive. If `is_argument`, it came from the command line with its `--` stripped.
-/// The advice never repeats the word, which may contain a password.
+/// Returns advice for the unknown directive `word`. If `is_argument` is set, `word` came from the command line and its
+/// `--` has been stripped. The advice never echoes `word`, which may contain a password.
 pub fn advice_for_directive(word: &str, is_argument: bool) -> Option<String> {
     let name = word.split(['=', ':']).next()?;
     let dashes = if is_argument { "--" } else { "" };

@@ -1,4 +1,5 @@
-//! `check`: asks all Sentinels and servers, and reports the reasons why a failover could fail or clients are refused.
+//! `check`: queries all Sentinels and servers, and reports problems that could prevent a failover or that cause clients
+//! to be rejected.
 
 use super::report;
 use client::Address;
@@ -10,7 +11,7 @@ use survey::rules::sentinel::Findings;
 use survey::table::plural;
 use survey::{Error, Logins, Scope, SentinelGroup, Severity, Survey};
 
-/// How the summary line refers to the group.
+/// The phrase that the summary line uses for the Sentinels and their servers.
 pub(super) const SUBJECT: &str = "the deployment";
 
 pub(super) fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {

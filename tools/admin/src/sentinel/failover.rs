@@ -2,8 +2,8 @@
 //! them.
 //!
 //! 1. Check that a failover is possible, and ask the user for confirmation.
-//! 2. Start the clients, and [order the failover](super::handover).
-//! 3. Stop the clients, and look for their confirmed writes on the new master.
+//! 2. Start the clients, and [request the failover](super::handover).
+//! 3. Stop the clients, and check that their acknowledged writes are on the new master.
 
 use super::check::{self, SUBJECT};
 use super::handover::{self, CompletedFailover, FailoverMethod, Handover};
@@ -64,7 +64,7 @@ pub(super) fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result
     report(&name, &old, &failover?, writers)
 }
 
-/// Returns the name of the master and its group, if a failover is possible.
+/// Returns the master's name and the state of its Sentinels and servers. Fails if a failover is not possible.
 fn healthy_group(args: &SentinelFailover, logins: &Logins) -> Result<(String, SentinelGroup), Error> {
     let seed = &args.seed.sentinel;
     let name = select_master(&check::survey(seed, logins)?, args.master.as_deref())?;
@@ -108,7 +108,7 @@ fn approve(
     plan.approve_asking(Some("Continue?"), &LossPermit::to_delete(writes), consent)
 }
 
-/// Prints the results. Lost writes are an error.
+/// Prints the results. Returns an error if any acknowledged write was lost.
 fn report(
     name: &str,
     old: &Address,

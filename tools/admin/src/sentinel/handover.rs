@@ -6,9 +6,10 @@
 //! Redis Sentinels support only plain SENTINEL FAILOVER, after which the old master accepts writes for up to ten
 //! seconds and then loses them. That failover cannot be canceled, so this process protects the writes itself:
 //!
-//! 1. CLIENT PAUSE blocks new writes on the old master. Wait until the replicas have all earlier ones.
-//! 2. SENTINEL FAILOVER. Renew the pause until the Sentinel names the new master or gives up, also after Ctrl-C.
-//! 3. REPLICAOF makes the old master a replica immediately. The waiting writes get an error, and are not acknowledged.
+//! 1. Block new writes on the old master with CLIENT PAUSE, and wait until the replicas have all earlier writes.
+//! 2. Send SENTINEL FAILOVER. Keep renewing the pause, even after Ctrl-C, until the Sentinel reports the new master
+//!    or gives up.
+//! 3. Demote the old master immediately with REPLICAOF. The blocked writes fail instead of being acknowledged.
 
 use super::check;
 use super::writer::master_address;
@@ -23,18 +24,20 @@ use survey::rules::sentinel::Findings;
 use survey::sentinel::{address_of, has_flag};
 use survey::{Error, Interrupt, Logins, SentinelGroup, aftermath};
 
-/// The timeout for each part of the failover, such as the syncs of all replicas.
+/// The timeout for each phase of the failover, such as resyncing the replicas.
 const TIMEOUT_MS: u64 = 180_000;
-/// Longer than the default `failover-timeout`, after which a Sentinel gives up.
+/// How long to keep writes paused while waiting for a plain SENTINEL FAILOVER. This exceeds the default
+/// `failover-timeout`, after which a Sentinel gives up.
 const FORCED_TIMEOUT_MS: u64 = 200_000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause ends after this time, unless it is renewed.
+/// The duration of each CLIENT PAUSE. Writes resume after this time unless the pause is renewed.
 const PAUSE_MS: u64 = 10_000;
-/// The time for the replicas to get the writes from before the pause.
+/// How long to wait for the replicas to catch up once writes are paused.
 const CATCH_UP_MS: u64 = 2000;
 /// The maximum number of coordinated failover attempts. Retries are needed because a Sentinel can lose its election.
 const ATTEMPTS_MAX: usize = 3;
-/// An attempt that ends sooner than this has not waited for a replica, so retrying barely affects clients.
+/// A coordinated attempt that fails within this time is retried. It cannot have paused writes for long to wait for a
+/// replica, so a retry barely affects clients.
 const ELECTION_MS: u64 = 3000;
 
 /// How the master is replaced.
@@ -43,7 +46,7 @@ pub(super) enum FailoverMethod {
     Coordinated { sentinel: Address, aborts_soon: bool },
     /// This process pauses the writes. The string explains why no Sentinel can coordinate the failover.
     Paused(String),
-    /// SENTINEL FAILOVER alone, which loses writes.
+    /// Plain SENTINEL FAILOVER without pausing writes, which can lose acknowledged writes.
     Forced,
 }
 
@@ -89,10 +92,10 @@ pub(super) struct Handover<'a> {
     pub method: FailoverMethod,
 }
 
-/// A failover that is complete.
+/// The new master and the timings of a completed failover.
 pub(super) struct CompletedFailover {
     pub master: Address,
-    /// The time until the Sentinel named the new master.
+    /// The time until the Sentinel reported the new master.
     pub announced_ms: u64,
     /// The time until all Sentinels agreed, and all other servers were replicas of the new master.
     pub complete_ms: u64,
@@ -151,7 +154,8 @@ impl Handover<'_> {
             {
                 return Ok(master);
             }
-            // If the replica took over at the last moment, the next attempt makes the Sentinel announce it.
+            // Give up after a slow attempt, unless the replica took over at the last moment. In that case, another
+            // attempt makes the Sentinel announce the new master.
             if watch.elapsed_ms() >= ELECTION_MS && self.stays_master(interrupt)? {
                 break;
             }
@@ -179,7 +183,8 @@ impl Handover<'_> {
                 .and_then(|()| pause_writes(&mut old))
                 .and_then(|()| Ok(sentinel.request(&["SENTINEL", "FAILOVER", self.name])?));
         match ordered {
-            // The Sentinel did not reply, but may still have received the request.
+            // The Sentinel did not reply but may have received the request, so keep writes paused and wait for the
+            // outcome.
             Err(Error::Node(error))
                 if error.address == *sentinel.address() && error.cause.code().is_empty() => {}
             Err(error) => {
@@ -225,26 +230,27 @@ impl Handover<'_> {
         })
     }
 
-    /// Makes the old master a replica if it has a successor, and ends the pause.
+    /// Demotes the old master if a replica was promoted, and then unpauses writes.
     fn release(&self, outcome: &Outcome) -> Result<(), Error> {
         let mut old = Client::discover(self.old, &self.logins.servers).map_err(|error| error.at(self.old))?;
         if let Outcome::Promoted(master) = outcome {
-            // If REPLICAOF is refused, the writes must wait until the Sentinels demote this server.
+            // Renew the pause first: if REPLICAOF is rejected, writes must stay blocked until the Sentinels demote this
+            // server.
             pause_writes(&mut old)?;
             if old.info()?.is_master() {
                 old.request(&["REPLICAOF", &master.host, &master.port.to_string()])?;
-                // Sentinels also save the new role. This fails if the server has no configuration file.
+                // Persist the new role, as a Sentinel would. Ignore errors: the server may have no config file.
                 let _ = old.call(&["CONFIG", "REWRITE"]);
             }
         }
         Ok(old.request(&["CLIENT", "UNPAUSE"]).map(drop)?)
     }
 
-    /// Returns `None` while the failover is in progress.
+    /// Asks the Sentinel for the outcome of the failover. Returns `None` while it is in progress.
     fn outcome(&self, sentinel: &mut Client) -> Result<Option<Outcome>, Error> {
         let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", self.name])?);
-        // A Redis or Valkey Sentinel reports the promoted replica in GET-MASTER-ADDR-BY-NAME before it does in SENTINEL
-        // MASTER.
+        // Get the address from GET-MASTER-ADDR-BY-NAME, where Redis and Valkey Sentinels report the promoted replica
+        // sooner than in SENTINEL MASTER.
         let master = master_address(sentinel, self.name)?;
         if master != *self.old {
             return Ok(Some(Outcome::Promoted(master)));
@@ -289,7 +295,7 @@ fn pause_writes(master: &mut Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Polls the Sentinels and servers, keeping only the master `name` in the seed Sentinel's views.
+/// Polls the Sentinels and servers, and drops all masters except `name` from the seed Sentinel's results.
 pub(super) fn survey_of(name: &str, seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
     let mut group = check::survey(seed, logins)?;
     group.first.views.retain(|view| view.name() == name);

@@ -1,4 +1,4 @@
-//! The commands `balas sentinel …`. Each has its own module, except `down`.
+//! Dispatches the `balas sentinel` subcommands.
 
 mod check;
 mod failover;

@@ -1,4 +1,5 @@
-//! `recover`: makes one server the master, whatever state its group is in, and lets the others copy it.
+//! `recover`: makes a chosen server the master, regardless of the state of its Sentinel group, and resyncs the other
+//! servers from that master.
 //!
 //! The command keeps no state, so it can be resumed by running it again.
 
@@ -67,7 +68,7 @@ pub(super) fn run(args: &SentinelRecover, interrupt: &Interrupt) -> Result<(), E
     Ok(())
 }
 
-/// Returns the address under which the Sentinels know the chosen server, and the other servers that any of them knows.
+/// Returns the chosen server's address as the Sentinels know it, and all other servers known to any Sentinel.
 fn servers(
     group: &SentinelGroup,
     name: &str,
@@ -88,7 +89,8 @@ fn servers(
     Ok((names.into_iter().next().map_or_else(|| chosen.clone(), |(address, _)| address), others))
 }
 
-/// Returns the master of the chosen server, if it is none of the `others`. It may belong to a different deployment.
+/// Returns the chosen server's master if that master is not among `others`, in which case it may belong to a different
+/// deployment.
 fn unknown_master(chosen: &Info, others: &[ShardNodeInfo], logins: &Logins) -> Option<Address> {
     let master = chosen.master()?;
     let Ok(info) = Client::open(&master, &logins.servers).and_then(|mut client| client.info()) else {
@@ -107,11 +109,12 @@ struct Recovery<'a> {
 }
 
 impl Recovery<'_> {
-    /// Reconfigures the Sentinels and servers. One Sentinel is enough, because the others adopt its config epoch.
+    /// Reconfigures the Sentinels and servers. Only one Sentinel has to accept the new master, because its higher
+    /// config epoch makes the other Sentinels follow.
     fn order(&self) -> Result<(), Error> {
         let (host, port) = (self.winner.host.as_str(), &self.winner.port.to_string());
         let auth = &self.logins.servers;
-        // The chosen server may have stopped while we were waiting for confirmation.
+        // Check that the chosen server is still up: it may have stopped while we were waiting for confirmation.
         Client::open(self.winner, auth)?.info()?;
         let mut is_appointed = false;
         for sentinel in &self.sentinels {
@@ -120,7 +123,8 @@ impl Recovery<'_> {
             });
             match reply {
                 Ok(_) => is_appointed = true,
-                // Redis, Valkey and older releases lack the option TO.
+                // Ignore ERR, because Redis, Valkey and older Balas releases lack the TO option. Once a Sentinel has
+                // accepted, ignore all errors.
                 Err(error) if is_appointed || error.cause.code() == "ERR" => {}
                 Err(error) => return Err(error.into()),
             }
@@ -130,15 +134,15 @@ impl Recovery<'_> {
             return Err(Error::Unhealthy(text.into()));
         }
         match send_with_retries(self.winner, auth, &["FAILOVER", "RECOVER"]) {
-            // Redis, Valkey and older releases lack the RECOVER option.
+            // Fall back to REPLICAOF NO ONE: Redis, Valkey and older Balas releases lack the RECOVER option.
             Err(error) if matches!(error.cause.code(), "ERR" | "NOPERM") => {
                 send_with_retries(self.winner, auth, &["REPLICAOF", "NO", "ONE"])?
             }
             result => result?,
         }
         save_role(self.winner, auth);
-        // Unlike a Sentinel's REPLICAOF, ours also overrides a replica that is protecting its data. If it fails, the
-        // Sentinels send their own.
+        // Send REPLICAOF ourselves. A replica that refuses to sync in order to protect its data obeys our command, but
+        // not a Sentinel's. Ignore errors, because the Sentinels also send REPLICAOF.
         for (other, _) in self.others.iter().filter(|(_, info)| info.is_some()) {
             if send_with_retries(other, auth, &["REPLICAOF", host, port]).is_ok() {
                 save_role(other, auth);
@@ -147,7 +151,8 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Describes a Sentinel that names another master, or a server that has not copied the data.
+    /// Returns a reason to keep waiting, such as a Sentinel that reports a different master or a server that has not
+    /// finished syncing.
     fn unsettled(&self) -> Result<Option<String>, Error> {
         let master = Client::open(self.winner, &self.logins.servers)?.info()?;
         if !master.is_master() || !master.text("restart_wait").is_empty() {
@@ -169,12 +174,14 @@ impl Recovery<'_> {
     }
 }
 
-/// Saves the role of a server, as a Sentinel would. That fails if it has no configuration file.
+/// Persists a server's role with CONFIG REWRITE, as a Sentinel would. Ignores errors, because the server may have no
+/// config file.
 fn save_role(server: &Address, auth: &Auth) {
     let _ = send_with_retries(server, auth, &["CONFIG", "REWRITE"]);
 }
 
-/// Retries a command until the server replies. Sentinels disconnect a server's clients whenever they change its role.
+/// Sends a command, trying up to `ATTEMPTS` times to get a reply. Retries are needed because Sentinels disconnect a
+/// server's clients when changing its role.
 fn send_with_retries(server: &Address, auth: &Auth, words: &[&str]) -> Result<(), NodeError> {
     let send = || Client::open(server, auth)?.request(words).map(drop);
     let is_unanswered =

@@ -1,4 +1,4 @@
-//! The state of a Sentinel group as JSON, for `--json`. Programs read it, so fields are only added, never changed.
+//! The Sentinel report printed by `--json`. Programs parse it, so fields may be added but never changed.
 
 use super::check::SUBJECT;
 use client::{Address, Info};

@@ -1,4 +1,4 @@
-//! `status`: prints what one Sentinel knows: the masters, their replicas and the other Sentinels.
+//! `status`: prints one Sentinel's view of the masters, their replicas and the other Sentinels.
 
 use super::check::SUBJECT;
 use super::report;
@@ -77,7 +77,7 @@ fn sorted(entries: &[Info]) -> Vec<&Info> {
     entries
 }
 
-/// Describes the flags of an instance.
+/// Summarizes an instance's flags for the `state` column.
 fn state(entry: &Info) -> &'static str {
     if has_flag(entry, "failover_in_progress") {
         "failover"

@@ -1,9 +1,9 @@
-//! `up`: starts a master, replicas and Sentinels on this machine, which are new or already exist in the directory.
+//! `up`: starts a local master, replicas and Sentinels from a directory, creating them if necessary.
 //!
 //! 1. Find the nodes in the directory, or create the directories of new ones. Renew certificates that expire soon.
 //! 2. Start the stopped servers, and wait until the master lists its replicas, which is how Sentinels discover them.
-//! 3. Start the Sentinels that do not run, and wait until a failover would succeed.
-//! 4. Print the nodes. With `--detach`, end here.
+//! 3. Start the stopped Sentinels, and wait until a failover would succeed.
+//! 4. Print the nodes. With `--detach`, exit here.
 //! 5. Print the state until Ctrl-C, and then stop the Sentinels and the servers.
 
 use super::writer::master_address;
@@ -23,7 +23,8 @@ use survey::{Error, Interrupt, Logins, SentinelGroup};
 const FIRST_HELLOS_MS: u64 = 50;
 const USUAL_HELLOS_MS: u64 = 2000;
 
-/// The timeout for the replicas to connect to the master, and for the Sentinels to agree. They may need a failover.
+/// How long to wait for the replicas to connect to the master and for the Sentinels to agree, allowing time for a
+/// failover.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
 pub(crate) fn run(args: &SentinelUp, interrupt: &Interrupt) -> Result<(), Error> {
@@ -60,7 +61,8 @@ pub(crate) fn start(local: &mut LocalDeployment<'_>) -> Result<SentinelGroup, Er
     local.load_data().map(|()| group)
 }
 
-/// Sets the hello interval in a new deployment. Existing Sentinels already know each other.
+/// Sets the interval between Sentinel hello messages. Does nothing in an existing deployment, whose Sentinels already
+/// know each other.
 fn set_hello_period(local: &LocalDeployment<'_>, ms: u64) -> Result<(), Error> {
     for sentinel in local.dir.with_role(Role::Sentinel).filter(|_| local.dir.is_new()) {
         let mut client = Client::open(&sentinel.address(), &local.auth)?;
@@ -80,7 +82,8 @@ fn wait_healthy(dir: &DeploymentDir, auth: &Auth, interrupt: &Interrupt) -> Resu
     })
 }
 
-/// Describes a new Sentinel that has not found all nodes yet. A failover can be possible before that.
+/// Returns a reason to keep waiting if a new Sentinel has not yet discovered all nodes. This is a separate check
+/// because a failover can become possible before discovery is complete.
 fn still_discovering(group: &SentinelGroup, dir: &DeploymentDir) -> Option<String> {
     let (servers, sentinels) = (dir.with_role(Role::Server).count(), dir.with_role(Role::Sentinel).count());
     let lacks_nodes = |view: &View| view.replicas.len() + 1 < servers || view.sentinel_count() < sentinels;

@@ -8,19 +8,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::{Stopwatch, pause};
 use survey::{Error, Interrupt, Logins};
 
-/// The time between two writes.
+/// The delay between writes.
 const PERIOD_MS: u64 = 1;
-/// The time between two attempts after an error.
+/// The delay before retrying after an error.
 const RETRY_MS: u64 = 10;
-/// The key expires after this time, in case the command is killed before it deletes the key.
+/// The TTL of the test key, in case this process is killed before deleting it.
 const KEY_SECONDS: &str = "3600";
 
-/// When a client asks the Sentinels for the master.
+/// Determines when a client asks the Sentinels for the master's address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum MasterLookup {
     /// Only after an error, like redis-py.
     AfterErrors,
-    /// Continuously. This approximates clients that subscribe to `+switch-master`.
+    /// Before every write. This approximates clients that subscribe to `+switch-master`.
     Always,
 }
 
@@ -53,9 +53,9 @@ pub(super) struct Writer<'a> {
 #[derive(Default)]
 pub(super) struct WriteStats {
     pub confirmed: HashSet<u64>,
-    /// The attempts that ended with an error.
+    /// The number of failed write attempts.
     pub refused: usize,
-    /// The longest time between two confirmed writes.
+    /// The longest gap between two acknowledged writes.
     pub longest_pause_ms: u64,
 }
 
@@ -85,7 +85,7 @@ impl<'a> Writer<'a> {
                     RETRY_MS
                 }
             };
-            // Without an interrupt, this cannot fail.
+            // This cannot fail, because the default `Interrupt` never fires.
             let _ = pause(wait_ms, &never);
         }
         self
@@ -125,8 +125,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Asks the Sentinels, one after the other, for the address of the master. Begins with the one that has answered
-    /// last.
+    /// Asks each Sentinel in turn for the master's address until one replies, starting with the Sentinel that replied
+    /// most recently.
     fn ask(&mut self) -> Result<Address, Error> {
         if let Some(client) = &mut self.sentinel
             && let Ok(master) = master_address(client, self.target.master)

@@ -1,4 +1,4 @@
-//! Counts all keys of RDB files or of a backup.
+//! Estimates the memory usage of every key in a backup or in RDB files.
 
 use crate::args::memory::Memory;
 use backup::args::WAIT_S;

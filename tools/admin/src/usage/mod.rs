@@ -1,4 +1,4 @@
-//! `balas memory`: reports which keys use the most memory, on running nodes or after a restore.
+//! `balas memory`: reports which keys use the most memory on running nodes, or would do so if a backup were restored.
 
 mod files;
 mod text;

@@ -145,7 +145,7 @@ side_options!(SideAOptions, "a-", "A");
 side_options!(SideBOptions, "b-", "B");
 
 impl Args {
-    /// Returns the settings of each side that is an address.
+    /// Returns the settings for A and B, with `None` for a side that is a path rather than a server address.
     pub(super) fn servers(&self) -> [Option<SideSettings>; 2] {
         let [a, b] =
             [&self.first, &self.second].map(|path| common::connection::SeedLocation::address_in(path));

@@ -14,9 +14,9 @@ use survey::Error;
 /// The libraries or the indexes of one node or file.
 #[derive(Clone, PartialEq, Default)]
 struct DefinitionMap {
-    /// Each library's code or index's fingerprint, keyed by name. `None` if it cannot be read.
+    /// Each library's code or index's fingerprint, keyed by name. The value is `None` for an unreadable definition.
     contents: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Why the list may be incomplete.
+    /// The reason that `contents` may be incomplete, if any.
     gap: Option<String>,
 }
 
@@ -25,7 +25,7 @@ struct DefinitionMap {
 pub(super) struct Definitions {
     libraries: DefinitionMap,
     indexes: DefinitionMap,
-    /// The modules with data that belongs to no key.
+    /// The names of the modules that saved auxiliary data, which belongs to no key.
     modules: BTreeSet<String>,
 }
 
@@ -101,8 +101,8 @@ pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
 /// Compares the libraries or indexes by name, and returns how many are equal.
 ///
 /// Each master needs its own copy, so a definition that is on all shards of A but only some shards of B is a
-/// difference. If A itself has it on only some shards, that is just noted: a backup of A has the same gaps, and a
-/// restore fills them.
+/// difference. A definition that is missing from some shards of A only produces a note: a backup of A has the same
+/// gaps, and restoring that backup fills them.
 fn compare_named(
     kind: &'static str,
     plural: &str,

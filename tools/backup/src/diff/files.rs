@@ -32,7 +32,7 @@ impl Files {
         let mut is_series = false;
         if location.is_directory().map_err(failed)? {
             let Listing { files, directories } = location.list().map_err(failed)?;
-            // If the directory has an AOF, its RDB files lack the latest writes.
+            // Reject a data directory that contains an AOF, because its RDB files lack the latest writes.
             let has_aof = files.keys().any(|name| name.ends_with(".aof") || name.ends_with(".aof.manifest"))
                 || directories.iter().any(|name| name == "appendonlydir");
             if has_aof && !files.contains_key(manifest::NAME) && !args.latest {

@@ -18,7 +18,7 @@ const NAME_BYTES_MAX: usize = 8 << 20;
 /// After this many keys have failed their recheck, the remaining rechecks use a short time limit.
 const THOROUGH_MAX: u64 = 1000;
 const QUICK_MS: u64 = 200;
-/// Frequently changing keys are read in small batches, to minimize the time between reads.
+/// The batch size for hot (frequently changing) keys. It is small to minimize the time between reads of a key.
 const HOT_KEYS_MAX: usize = 32;
 /// How long one batch waits for a lagging replica before the next batch is tried.
 const LAG_MS_MAX: u64 = 2000;
@@ -86,9 +86,10 @@ impl Rechecker<'_> {
         Ok(())
     }
 
-    /// Rechecks the keys until at most `left` lack a verdict.
+    /// Rechecks the queued keys until at most `left` of them remain undecided.
     ///
-    /// Large keys are rechecked afterward and one at a time, so that they do not use up the time of the others.
+    /// Large keys are rechecked last, with a separate time limit, so that they do not starve the small keys. Large keys
+    /// that keep changing are read one at a time.
     pub(super) fn decide(&mut self, queue: &mut RecheckQueue, left: usize) -> Result<(), Error> {
         let mut all = std::mem::take(&mut queue.suspects);
         self.step(&mut all, queue, queue.stage())?;
@@ -100,7 +101,8 @@ impl Rechecker<'_> {
         Ok(())
     }
 
-    /// Reads keys in rounds until at most `left` remain. Those that change are read `group_size` at a time.
+    /// Rereads `suspects` in rounds until at most `left` remain undecided. Hot keys are read in batches of
+    /// `group_size`.
     fn recheck(
         &mut self,
         suspects: &mut Vec<SuspectKey>,
@@ -141,7 +143,8 @@ impl Rechecker<'_> {
         Ok(())
     }
 
-    /// Reads hot keys in quick succession, until a replica has reached the offset at which its master was read.
+    /// Rereads a batch of hot keys in quick succession, at least twice. If one side replicates the other, continues
+    /// until the replica reaches the replication offset at which the master was read, or `wait_ms` elapses.
     fn follow(
         &mut self,
         few: &mut Vec<SuspectKey>,
@@ -161,7 +164,7 @@ impl Rechecker<'_> {
         Ok(())
     }
 
-    /// Reads keys once more, and removes those that have a verdict.
+    /// Rereads `suspects` once, and moves each key that now has a verdict into the report.
     fn step(
         &mut self,
         suspects: &mut Vec<SuspectKey>,

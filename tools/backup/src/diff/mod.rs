@@ -1,4 +1,5 @@
-//! `balas diff`: compares the keys, functions and indexes of two sides by their content.
+//! `balas diff`: compares the keys, functions and indexes of two datasets by content. The datasets are called sides A
+//! and B.
 //!
 //! ```text
 //!  servers, files ──▶ a summary of each key ──▶ pairs ──▶ judge: reads unequal keys again ──▶ report
@@ -39,7 +40,7 @@ use survey::Error;
 
 /// The exit code after an error, or if something was not compared.
 pub const ERROR_EXIT_CODE: u8 = 2;
-/// The clock skew relative to this machine at which a note is printed.
+/// The report includes a note if a node's clock differs from the local clock by at least this much.
 const SKEW_MS_NOTED: u64 = 1000;
 /// How long to wait for a new function or index to reach a replica.
 const DEFINITIONS_LAG_MS: u64 = 300;
@@ -194,7 +195,8 @@ fn check_distinct(sides: &[Side; 2], databases: Option<[u64; 2]>) -> Result<(), 
     }
 }
 
-/// Returns the slots to compare. A single cluster node, even one found through a Sentinel, limits them to its shard.
+/// Returns the slots to compare. If a side is a single cluster node, even one found through a Sentinel, only the slots
+/// of that node's shard are compared.
 fn scope_of_slots(sides: &[Side; 2], args: &Args) -> Result<SlotSet, Error> {
     let given = if args.slots.is_empty() { SlotSet::all() } else { SlotSet::of(args.slots.iter().copied()) };
     let servers = sides.iter().filter_map(Side::servers);

@@ -1,4 +1,4 @@
-//! Shows how many keys both sides have read, and how many are rechecked.
+//! Progress output for a diff: the number of keys read from both sides, and the number being rechecked.
 
 use crate::scanning::AbortFlag;
 use common::{print_error, progress};
@@ -11,7 +11,7 @@ pub(super) struct Progress {
     pub bar: ProgressBar,
     /// Set when either side has failed permanently.
     pub abort: AbortFlag,
-    /// Times the progress lines. `None` without `--progress`.
+    /// The timer that limits progress lines to one per second. `None` without `--progress`.
     watch: Option<Stopwatch>,
     next_line_s: AtomicU64,
 }
@@ -31,7 +31,7 @@ impl Progress {
     pub(super) fn advance(&self, keys: u64) -> Result<(), Error> {
         self.bar.inc(keys);
         let done = self.bar.position();
-        // The number of keys in a plain RDB file is unknown.
+        // Raise the total as needed: the key count of a plain RDB file is not known in advance.
         let total = self.bar.length().unwrap_or(0).max(done);
         self.bar.set_length(total);
         self.line(|| format!("Read {done} of about {total} keys from both sides."));

@@ -27,7 +27,7 @@ struct ListedDifference {
     kind: &'static str,
     db: Option<u64>,
     name: String,
-    /// The exact bytes, which `name` may not show.
+    /// The exact bytes of the name in hex. `name` is only a printable rendering.
     name_hex: String,
     text: String,
 }
@@ -35,7 +35,7 @@ struct ListedDifference {
 #[derive(Serialize)]
 struct CoverageGap {
     text: String,
-    /// The number of keys, if it is known.
+    /// The number of keys that were not compared, if known.
     keys: Option<u64>,
     first_key: Option<String>,
 }

@@ -25,13 +25,13 @@ const RESCAN_PAUSE_MS: u64 = 1000;
 
 pub(super) struct Servers {
     pub deployment: Deployment,
-    /// Whether to read only the seed, rather than its whole deployment.
+    /// Whether to read only the node that the user specified, rather than its whole cluster.
     pub only_node: bool,
     /// The connected nodes. Cleared after an error, so that the next attempt reconnects.
     pub nodes: Vec<Node>,
     /// The databases that were not read completely, with the reasons.
     pub gaps: BTreeMap<u64, String>,
-    /// The warnings about evictions on earlier connections.
+    /// Eviction warnings saved from connections that have since been closed.
     evictions: Vec<String>,
     owners: SlotOwnership,
     pace: Arc<RateLimiter>,
@@ -91,7 +91,7 @@ impl Servers {
         self.evictions.extend(self.nodes.drain(..).filter_map(|mut node| node.eviction_warning()));
     }
 
-    /// Disconnects, and returns a warning for each node that has evicted keys while it was read.
+    /// Disconnects, and returns a warning for each node that evicted keys while it was being read.
     pub(super) fn finish(&mut self) -> Vec<String> {
         for node in &mut self.nodes {
             // Update the eviction count. If the node is unreachable, keep the last known value.
@@ -101,7 +101,7 @@ impl Servers {
         std::mem::take(&mut self.evictions)
     }
 
-    /// Runs `step` on the current masters. After a transient error, rediscovers them and retries.
+    /// Runs `step` on the current masters. After a transient error, rediscovers the masters and retries.
     pub(super) fn retry<T>(
         &mut self,
         mut step: impl FnMut(&mut Servers) -> Result<T, Error>,
@@ -139,7 +139,8 @@ impl Servers {
         printable(format!("{}, {what} ({}).", self.deployment.seed, Vec::from_iter(programs).join(", ")))
     }
 
-    /// Reads all keys. Begins again if a scan may have missed some, because they have moved or a node was replaced.
+    /// Reads all keys in `scope`. Restarts the scan if it may have missed keys because slots moved or a node was
+    /// replaced.
     pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<KeySummaries>, Error> {
         let mut timeout = RetryDeadline::new(self.wait_s);
         let mut scans = 0;
@@ -247,7 +248,8 @@ fn same(summary: Option<Summary>, count: usize) -> Vec<KeyReading> {
 
 fn read_in(node: &mut Node, db: u64, names: &[&[u8]]) -> Result<Vec<KeyReading>, Error> {
     match node.reader.select(db) {
-        // A node can lack the database, as in a cluster.
+        // The node may not support this database, for example in cluster mode. Treat the keys as absent, unless INFO
+        // shows that the database has keys.
         Err(Error::Node(error)) if error.cause.is_unavailable() => {
             let has_keys = node.reader.client.info()?.databases().any(|(number, _)| number == db);
             Ok(same(has_keys.then(|| Summary::unreadable(format!("SELECT {db} was rejected"))), names.len()))

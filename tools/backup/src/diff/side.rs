@@ -41,7 +41,9 @@ impl Side {
         }
     }
 
-    /// Requires: the side was [read](Side::read).
+    /// Returns the function libraries and search indexes of each node or file.
+    ///
+    /// Requires: [read](Side::read) has been called.
     pub(super) fn definitions(&mut self) -> Result<Vec<Definitions>, Error> {
         match self {
             Side::Files(files) => Ok(files.definitions.clone()),
@@ -50,7 +52,8 @@ impl Side {
     }
 }
 
-/// Returns the Unix time on each side. A file uses the other side's clock, as it would in a restore.
+/// Converts the local time `unix_ms` to the clock of the node that owns `slot` on each side. A file-based side uses the
+/// other side's clock, as it would in a restore.
 pub(super) fn clocks(sides: &[Side; 2], slot: Slot, unix_ms: i64) -> [i64; 2] {
     let [a, b] = sides.each_ref().map(|side| side.servers().map(|servers| servers.clock_offset_ms(slot)));
     [a.or(b), b.or(a)].map(|offset_ms| unix_ms + offset_ms.unwrap_or(0))

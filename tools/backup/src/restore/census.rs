@@ -1,4 +1,5 @@
-//! Counts and measures the keys of the target that a restore deletes or overwrites, or has written before an interruption.
+//! Counts the existing keys on the target that a restore will delete or overwrite, and measures their memory usage.
+//! This includes keys written by an earlier, interrupted run.
 
 use super::indexes::Indexes;
 use super::target::{Master, Target};
@@ -16,7 +17,7 @@ pub(super) struct KeyTotals {
     pub keys: u64,
     /// The keys' memory usage, if the target reports it.
     pub bytes: u64,
-    /// The number of entries that the keys have in the target's indexes.
+    /// The number of documents that these keys contribute to the target's search indexes.
     pub documents: u64,
 }
 
@@ -90,7 +91,8 @@ impl KeyTotals {
     }
 }
 
-/// Returns the command that measures a key. If MEMORY is renamed or forbidden, each key counts as one byte.
+/// Returns the command that measures a key's memory usage. If MEMORY is renamed or forbidden, falls back to EXISTS, so
+/// each key counts as one byte.
 fn size_command(master: &mut Master) -> &'static [&'static [u8]] {
     match master.client.request(&[&b"MEMORY"[..], b"USAGE", CHECKPOINT_KEY]) {
         Err(error) if error.cause.is_unavailable() => &[b"EXISTS"],

@@ -1,4 +1,5 @@
-//! What a restore changes in its target, and what its files and options allow it to destroy.
+//! Works out the changes that a restore will make to its target, and which data the files and options permit it to
+//! destroy.
 
 use super::census::AffectedKeys;
 use super::indexes::Indexes;
@@ -22,8 +23,8 @@ impl RestoreChanges {
         Ok(RestoreChanges { census: AffectedKeys::take(target, job, &indexes)?, libraries, indexes })
     }
 
-    /// Returns what the restore does to existing keys. Even a target that started empty can have client keys when a
-    /// restore resumes.
+    /// Returns the restore's effect on existing keys. Even `Refuse` mode can overwrite keys: clients may have written
+    /// to the initially empty target before an interrupted restore resumes.
     fn effect(&self, job: &RestoreJob) -> Option<Effect> {
         match job.mode {
             ExistingKeysPolicy::Refuse if self.census.databases.is_empty() => None,
@@ -53,9 +54,9 @@ impl RestoreChanges {
         plan
     }
 
-    /// Lists the keys that will be lost. `--replace` guarantees that no old key remains, so this includes keys in
-    /// `doubtful` slots, which the files may not cover. The `LossPermit` excludes those slots, so such a plan is
-    /// rejected.
+    /// Lists the keys that will be lost. `--replace` guarantees that no old key remains, so the list includes keys in
+    /// `doubtful` slots, which the files might not cover. The `LossPermit` excludes those slots, so the plan is
+    /// rejected if they contain any keys.
     fn lost_keys(&self, target: &Target, job: &RestoreJob, effect: Effect) -> Vec<Loss> {
         let mut losses = Vec::new();
         for master in &target.masters {

@@ -1,6 +1,8 @@
 //! Records the progress of a restore. The checkpoint is stored on the target, so the backup can be read-only and the
-//! restore can resume from any machine. Each master stores it as a note, with RESTORE-STATE SET. If any master lacks
-//! that command, it is also stored in a key. The *claimed* masters are those that the restore writes to.
+//! restore can resume from any machine.
+//!
+//! Each *claimed* master (one that the restore writes to) stores a copy with RESTORE-STATE SET. If any master lacks
+//! that command, the checkpoint is also stored in a regular key, the *checkpoint key*.
 
 use super::RestoreJob;
 use super::raised_limit::OriginalMaxmemory;
@@ -31,7 +33,8 @@ pub(super) struct Checkpoint {
     pub unix_ms: i64,
     #[serde(default)]
     pub limits: Vec<OriginalMaxmemory>,
-    /// An unfinished restore of other keys, which stays unfinished after this one.
+    /// The checkpoint of an earlier restore with a different scope, which will still be unfinished when this restore
+    /// completes.
     pub other: Option<Box<Checkpoint>>,
 }
 
@@ -42,15 +45,15 @@ impl Checkpoint {
         Ok(target.claimed().filter_map(|master| master.checkpoint.clone()).chain(in_key).collect())
     }
 
-    /// Reads the checkpoint key. If its value is not a checkpoint, it is treated as an ordinary key.
+    /// Reads the checkpoint key. Returns `None` if the key is missing or holds something other than a checkpoint.
     pub(super) fn in_key(target: &mut Target) -> Result<Option<Checkpoint>, Error> {
-        // Unlike GET, MGET accepts every type.
+        // Use MGET because, unlike GET, it does not fail if the key is not a string.
         let reply = call(target, &[b"MGET", CHECKPOINT_KEY])?;
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
     }
 
-    /// Returns the restores that remain unfinished after `job`. Their progress is reset, because their keys may have
-    /// changed.
+    /// Returns the chain of checkpoints for the restores that remain unfinished after `job`. Their progress is reset,
+    /// because their keys may have changed.
     pub(super) fn left_by(&self, job: &RestoreJob) -> Option<Box<Checkpoint>> {
         let other = self.other.as_ref().and_then(|other| other.left_by(job));
         if self.job == job.id() || self.scope == job.scope.id() || job.scope.has_all_keys() {
@@ -88,8 +91,9 @@ impl Checkpoint {
         }
     }
 
-    /// Removes the checkpoint key, the notes on claimed masters, and notes that satisfy `is_over`. A master may have
-    /// lost its slots since its note was written.
+    /// Deletes the checkpoint key, and clears the RESTORE-STATE checkpoint on claimed masters and on any master whose
+    /// checkpoint satisfies `is_over`. Also tries masters without slots, which may have had slots when the checkpoint
+    /// was written.
     pub(super) fn remove(target: &mut Target, is_over: impl Fn(&Checkpoint) -> bool) -> Result<(), Error> {
         const END: [&str; 2] = ["RESTORE-STATE", "END"];
         if Checkpoint::in_key(target)?.is_some() {

@@ -10,8 +10,8 @@ use protocol::Slot;
 use records::CHECKPOINT_KEY;
 use survey::{Error, InSync, InSyncStatus};
 
-/// Fails if the target must be empty but has keys. `is_unfinished` means that they come from a restore with different
-/// files or options.
+/// Fails if `mode` requires an empty target but the target has keys. `is_unfinished` says whether the target has an
+/// unfinished restore with different files or options, which the error then mentions.
 pub(super) fn no_keys(
     target: &Target,
     db: Option<u64>,
@@ -29,7 +29,7 @@ pub(super) fn no_keys(
     )))
 }
 
-/// Checks that the target has the slots, databases and types of the keys, and accepts their sizes.
+/// Checks that the target supports the slots, databases, types and sizes of the keys to restore.
 pub(super) fn can_hold(target: &mut Target, job: &RestoreJob) -> Result<(), Error> {
     let contents = &job.contents;
     if contents.other_keys > 0 && contents.keys + contents.expired_keys == 0 {
@@ -69,7 +69,8 @@ pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
                 "rejects writes because it considers the cluster down",
             ));
         }
-        // A harmless test write: it needs neither a slot nor memory, and no library has an empty name.
+        // Probe with a write that needs neither a slot nor memory. It deletes nothing, because no library has an empty
+        // name.
         if may_refuse(master)
             && let Err(error) = master.client.request(&["FUNCTION", "DELETE", ""])
             && (error.cause.code() == "NOREPLICAS" || error.cause.code() == "MISCONF")
@@ -80,8 +81,8 @@ pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether the master is known to lack a command. If COMMAND INFO is denied, the first key that needs the command fails
-/// instead.
+/// Whether the master is known to lack a command. Returns false if COMMAND INFO is denied; missing support then only
+/// shows up when the first key that needs it is restored.
 fn lacks_command(master: &mut Master, name: &str) -> bool {
     let known = master.client.request(&["COMMAND", "INFO", name]);
     known.is_ok_and(|known| known.items().iter().all(|command| command.items().is_empty()))

@@ -13,7 +13,7 @@ use records::CHECKPOINT_KEY;
 use survey::Error;
 use survey::clock::{POLL_MS, Stopwatch};
 
-/// The maximum wait for lazy freeing, which other clients can keep busy indefinitely.
+/// The maximum wait for lazy freeing. A limit is needed because other clients can keep queuing objects to free.
 const FREEING_MS_MAX: u64 = 600_000;
 
 pub(super) fn run(

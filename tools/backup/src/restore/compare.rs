@@ -1,4 +1,4 @@
-//! Compares the keys of the target with those of the files.
+//! Compares the keys on the target with the keys in the backup files.
 
 use super::checkpoint::Checkpoint;
 use super::target::{CLOCK_MARGIN_MS, Target};

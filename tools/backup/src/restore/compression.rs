@@ -42,7 +42,7 @@ fn is_enabled(master: &Master) -> bool {
     master.is_claimed && master.info.number("compression_enabled") == Some(1)
 }
 
-/// Returns the dictionary of the file that has the most data for a master.
+/// Returns the dictionary saved in the file that contributes the most data to `master`.
 fn saved_dictionary<'j>(master: &Master, job: &'j RestoreJob) -> Option<&'j DictionaryContent> {
     let mut bytes_by_file = BTreeMap::<usize, u64>::new();
     for slot in master.slots.iter().map(|slot| &job.contents.slots[slot.index()]) {
@@ -158,7 +158,7 @@ pub(super) fn measure(
     Ok(Some(CompressedSizesByMaster(best.collect())))
 }
 
-/// Visits the compressible strings that are restored to `masters`, with the index of their master.
+/// Calls `visit` for each compressible string that will be restored to one of `masters`, passing that master's index.
 fn for_each_string(
     masters: &[&Master],
     job: &RestoreJob,
@@ -173,7 +173,8 @@ fn for_each_string(
     })
 }
 
-/// Sends the measured or saved dictionary to each master that keeps no keys of its own.
+/// Sends a dictionary to each master that has compression enabled and keeps none of its existing keys. Prefers the
+/// dictionary chosen by `measure` to the one saved in the backup.
 pub(super) fn send_dictionaries(target: &mut Target, job: &RestoreJob) -> Result<(), Error> {
     let Target { masters, room, .. } = target;
     for master in

@@ -1,4 +1,5 @@
-//! Waits for the masters to persist the restored data. After FLUSHALL, the RDB file is empty until the next save.
+//! Waits for the masters to persist the restored data. FLUSHALL leaves an empty RDB file, so a crash before the next
+//! save could lose everything.
 
 use super::target::{Master, Target};
 use crate::timeout::sleep;
@@ -36,7 +37,7 @@ fn save(master: &mut Master) -> Result<bool, Error> {
         return Ok(true);
     }
     wait_while(master, Info::has_snapshot)?;
-    // A save point may already have started a snapshot.
+    // BGSAVE fails if a save point has just triggered a snapshot. In that case, wait for that snapshot instead.
     if let Err(error) = master.client.request(&["BGSAVE"])
         && master.client.info()?.text("rdb_bgsave_in_progress") != "1"
     {

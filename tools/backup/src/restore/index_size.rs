@@ -1,4 +1,5 @@
-//! Estimates the memory of search indexes, by building them for the first documents that each master gets.
+//! Estimates the memory usage of search indexes by building sample indexes from the first documents destined for each
+//! master.
 
 use super::indexes::Indexes;
 use super::target::Target;
@@ -24,7 +25,7 @@ const USUAL_DOCUMENT_BYTES: u64 = 500;
 /// Identifies a shard by its first slot, which survives a failover.
 type Shard = u16;
 
-/// Returns the memory that the indexes take on each master.
+/// Returns the estimated memory usage of the indexes on each master, in bytes.
 pub(super) fn measure(
     target: &mut Target,
     job: &RestoreJob,
@@ -38,7 +39,8 @@ pub(super) fn measure(
     let shards: Vec<Shard> = Slot::all()
         .map(|slot| target.owner_of(slot).ok().and_then(|at| firsts[at]).unwrap_or(slot.get()))
         .collect();
-    // A new index also covers documents that remain in the target. Use the saved documents as a sample of those.
+    // A new index also covers the existing documents that the target keeps. Estimate their cost from the documents in
+    // the backup.
     let new =
         definitions.iter().filter(|index| job.may_keep_documents(target) && indexes.is_new(index.name()));
     let mut of_kept: Vec<SampleIndex> = new.map(SampleIndex::new).collect();
@@ -77,7 +79,7 @@ fn is_document(index: &Definition, db: u64, key: &[u8], type_name: &str) -> bool
     db == 0 && type_name == of.name() && index.covers(key)
 }
 
-/// Counts the existing documents that the target will keep, keyed by shard and index into `samples`. `shards` maps each
+/// Counts the existing documents that the target will keep, keyed by `(shard, position in samples)`. `shards` maps each
 /// slot to its shard.
 fn count_kept(
     target: &mut Target,

@@ -1,5 +1,6 @@
-//! Restores search indexes, using commands that stock servers also support. In a cluster, one master propagates them to
-//! the others.
+//! Restores search indexes, using commands that Redis and Valkey also support. In a cluster, the commands go to one
+//! master, which propagates the changes to the other masters. A *saved* index is one that is defined in the backup
+//! files.
 
 use super::target::Target;
 use super::{ExistingKeysPolicy, RestoreJob};
@@ -15,7 +16,7 @@ use survey::Error;
 
 #[derive(Default)]
 pub(super) struct Indexes {
-    /// The indexes of the target by name, with their definitions as far as FT.INFO shows them.
+    /// The target's existing indexes, keyed by name. The definitions include only the options that FT.INFO reports.
     present: BTreeMap<Vec<u8>, Option<Definition>>,
     /// The indexes that the target has after the restore.
     pub resulting: Vec<Definition>,
@@ -69,7 +70,7 @@ impl Indexes {
             let idle_max_ms =
                 match is_balas.then(|| call(target, &[b"FT._SHARD", b"TEMPORARY", name])).transpose()? {
                     Some(Ok(reply)) => reply.integer(),
-                    // Release 0.1.0 rejects the command, and has no TEMPORARY indexes.
+                    // Release 0.1.0 rejects the command. It has no TEMPORARY indexes, so treat the index as permanent.
                     Some(Err(error)) if !is_forbidden(&error) => Some(0),
                     _ => None,
                 };
@@ -113,8 +114,8 @@ impl Indexes {
         }
         let keeps_documents = job.may_keep_documents(target);
         for new in missing.into_values().flatten() {
-            // Without RESTORE-STATE, the target treats restored keys as newly written, including those that the index
-            // had skipped.
+            // Without RESTORE-STATE, the target treats restored keys as newly written. A TEMPORARY index could then
+            // delete keys that it had skipped on the source.
             let may_widen = new.deletes_only_written_keys() && target.needs_key();
             if keeps_documents && new.idle_max_ms.is_some() || may_widen {
                 let name = printable(new.name());
@@ -132,7 +133,8 @@ impl Indexes {
         Ok(indexes)
     }
 
-    /// Returns what happens to an index of the target. `is_equal` compares it with the saved one, where possible.
+    /// Returns the restore's effect on one of the target's existing indexes. `is_equal` says whether it matches the
+    /// saved index, and is `None` if the two cannot be compared.
     fn effect_on(
         name: &[u8],
         is_equal: Option<bool>,
@@ -168,8 +170,8 @@ impl Indexes {
         plan.losses.extend(self.losses.iter().cloned());
     }
 
-    /// Creates the indexes. A rejected definition is only reported, because the keys matter more. See
-    /// [`Indexes::check_created`].
+    /// Creates the indexes. If the target rejects a definition, prints a message and continues, because restoring the
+    /// keys matters more. [`Indexes::check_created`] returns the error later.
     pub(super) fn create(
         &self,
         target: &mut Target,
@@ -191,7 +193,8 @@ impl Indexes {
         for loss in &self.losses {
             if let AffectedData::Index { name, .. } = &loss.data {
                 kept.remove(name.as_slice());
-                // Dropping a TEMPORARY index would delete its keys. Valkey has neither such indexes nor this option.
+                // Pass `_FORCEKEEPDOCS`, because dropping a TEMPORARY index would otherwise delete its keys. Retry
+                // without it for Valkey, which has neither the option nor TEMPORARY indexes.
                 if call(target, &[b"FT.DROPINDEX", name, b"_FORCEKEEPDOCS"])?.is_err() {
                     let _ = call(target, &[b"FT.DROPINDEX", name])?;
                 }
@@ -214,7 +217,7 @@ impl Indexes {
         self.add_word_lists(target, saved)
     }
 
-    /// Adds the terms of dictionaries, and the synonyms of each index that has its saved definition.
+    /// Restores the search dictionaries, and the synonyms of each index whose definition matches the backup.
     fn add_word_lists(&self, target: &mut Target, saved: &Catalog) -> Result<(), Error> {
         let mut add = |what, command: Vec<&[u8]>| {
             let reply = call(target, &command)?;
@@ -246,9 +249,9 @@ impl Indexes {
             let saved = saved.filter(|_| replaces && target.masters[0].recipient == Recipient::Balas);
             let is_there = match call(target, &[b"FT.INFO", name])? {
                 Ok(info) => saved.is_none_or(|saved| index_info::describes(&info, &saved)),
-                // If the user may not run search commands, treat the target as not supporting search.
+                // Skip the check if the user is not permitted to run search commands.
                 Err(error) if is_forbidden(&error) => continue,
-                // FT.INFO also fails if this master cannot reach the other masters.
+                // Double-check with FT._LIST, because FT.INFO also fails if this master cannot reach the other masters.
                 Err(_) => call(target, &[b"FT._LIST"])?
                     .is_ok_and(|names| names.items().iter().any(|own| own.bytes() == Some(name))),
             };
@@ -263,7 +266,8 @@ impl Indexes {
     }
 }
 
-/// Returns the saved names that are indexes on the target. A fallback for FT._LIST, which requires `@admin`.
+/// Returns the index and alias names from the backup that are in use as index names on the target. This is a fallback
+/// for FT._LIST, which requires `@admin`.
 fn saved_names_in_use(target: &mut Target, job: &RestoreJob) -> Result<Vec<Vec<u8>>, Error> {
     let mut names = Vec::new();
     for (name, _) in [Kind::Index, Kind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind)) {
@@ -272,7 +276,8 @@ fn saved_names_in_use(target: &mut Target, job: &RestoreJob) -> Result<Vec<Vec<u
     Ok(names)
 }
 
-/// Returns the target's aliases whose names refer to something else in the files.
+/// Returns the target's aliases that will be overwritten, because the backup uses the same name for an index or for an
+/// alias to a different index.
 fn replaced_aliases(target: &mut Target, job: &RestoreJob) -> Result<Vec<Loss>, Error> {
     let mut losses = Vec::new();
     for kind in [Kind::Index, Kind::Alias] {

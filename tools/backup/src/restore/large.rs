@@ -1,4 +1,4 @@
-//! Sends a value that is too large to keep in memory. After an error, it is sent again from its beginning.
+//! Sends a value that is too large to keep in memory. After a transient error, the whole value is resent.
 
 use super::load::UNREPLICATED_BYTES_MAX;
 use super::target::{CLOCK_MARGIN_MS, Master, Target};
@@ -12,7 +12,8 @@ use records::{Key, PAYLOAD_AT, ReadError, with_command};
 use std::io::{self, Read, Write};
 use survey::Error;
 
-/// Fields that expire within this time may be missing when their collection is complete.
+/// The time allowed for sending one collection. Fields that expire within this time are left out of the expected
+/// element count, because they may be gone before the last part arrives.
 const SENDING_MS_MAX: i64 = 600_000;
 /// Streams up to this size are buffered and sent whole, which is faster and preserves their consumers' idle times.
 pub(super) const BUFFERED_BYTES_MAX: u64 = 16 << 20;
@@ -76,8 +77,8 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
     Ok(())
 }
 
-/// Verifies the element count. A collection that was evicted between two parts is recreated without its earlier
-/// elements.
+/// Verifies the element count to detect eviction: if the key was evicted between two parts, the next part recreated it
+/// without the earlier elements. An incomplete key is deleted.
 fn check_complete(master: &mut Master, key: &[u8], of: Option<Type>, elements: usize) -> Result<(), Error> {
     let command = match of.map_or("", |of| of.name()) {
         "list" => "LLEN",

@@ -36,7 +36,7 @@ impl Libraries {
             for (master, own) in target.masters.iter().zip(&present) {
                 let Some(other) = own.get(name).filter(|own| *own != code) else { continue };
                 if !job.scope.is_whole {
-                    // A master that lacks the library gets the version of the other masters.
+                    // Keep the target's version, and also load it on any master that lacks the library.
                     code = other;
                     libraries.kept.push(name.clone());
                     break;

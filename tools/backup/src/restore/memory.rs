@@ -1,4 +1,4 @@
-//! Checks that each master has room for the result of a restore.
+//! Checks that each master has enough memory for the restored data.
 
 use super::changes::RestoreChanges;
 use super::checkpoint::Checkpoint;
@@ -31,7 +31,7 @@ const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_
 /// How far the masters may exceed `maxmemory` during a restore.
 #[derive(Default)]
 pub(super) struct MemoryAllowance {
-    /// The allowance for the value in transit.
+    /// The extra memory needed to receive the largest value.
     value_bytes: u64,
     /// The slots of masters that keep none of their existing keys. Exceeding `maxmemory` there cannot evict existing
     /// data.
@@ -54,8 +54,8 @@ impl MemoryAllowance {
     }
 }
 
-/// Returns how far `limit` may be exceeded. The keys of a full server leave no room for the buffers needed to load
-/// them.
+/// Returns the number of bytes by which `limit` may be exceeded while loading. Without this allowance, a backup of a
+/// full server would leave no room for the buffers needed to load it.
 pub(super) fn overshoot_bytes(limit: u64) -> u64 {
     limit / 4 + BUFFER_BYTES
 }
@@ -109,7 +109,8 @@ fn keeps_keys(master: &Master, job: &RestoreJob, changes: &RestoreChanges, has_c
     !job.empties(master) && master.info.keys() > changes.census.of(master.slots.numbers()).keys + checkpoints
 }
 
-/// Fails with [`Error::Usage`] if a master lacks memory. `indexes` has the sizes of the search indexes by slot.
+/// Computes the memory allowance, or fails with [`Error::Usage`] if a master has too little memory. `indexes` maps each
+/// shard's first slot to the size of its search indexes in bytes.
 fn find_room(
     target: &mut Target,
     job: &RestoreJob,
@@ -144,17 +145,20 @@ fn find_room(
         let all = used.saturating_sub(master.info.number("used_memory_startup").unwrap_or(0));
         let (freed, margin) = match job.mode {
             _ if job.empties(master) || !keeps_keys && lost_keys > 0 => (all, BUFFER_BYTES),
-            // A merge that runs out of memory has deleted no key, so its estimate need not err on the safe side.
+            // Use a smaller safety margin for a merge: it deletes no keys up front, so running out of memory is less
+            // harmful.
             ExistingKeysPolicy::Merge => (freed_bytes(master, changes), BUFFER_BYTES / 4),
             _ => (freed_bytes(master, changes).min(all), BUFFER_BYTES),
         };
         let free = limit.saturating_add(freed).saturating_sub(used);
         let claimable = master.claimable_bytes.unwrap_or(0);
-        // A value that is sent whole briefly coexists with the value that it overwrites.
+        // Leave room for the largest value that is sent whole, because it briefly coexists with the value that it
+        // overwrites.
         let whole = slots.iter().map(|slot| slot.whole_bytes).max().unwrap_or(0);
         let arriving = if keeps_keys { whole.saturating_sub(claimable) } else { 0 };
         let needed = added.saturating_add(added.min(margin)).saturating_add(arriving);
-        // The estimate can be too high by an eighth. The keys of a full cache can exceed the limit slightly.
+        // Allow some tolerance: the estimate can be an eighth too high, and the keys of a full cache can slightly
+        // exceed the limit.
         let tolerance = estimated / 8 + measured.compressed_bytes / EXCESS_DIVISOR;
         let may_overshoot = !keeps_keys && added - tolerance <= free;
         let spare = if may_overshoot { overshoot_bytes(limit).min(claimable) } else { 0 };
@@ -179,7 +183,7 @@ fn find_room(
     Ok(room)
 }
 
-/// Fails if the restored keys need clearly more than `maxmemory`.
+/// Fails if the restored keys exceed `maxmemory` by more than a small tolerance.
 pub(super) fn check_result(target: &Target) -> Result<(), Error> {
     for master in target.masters.iter().filter(|master| master.is_claimed && target.room.empties(master)) {
         let limit = master.info.number("maxmemory").unwrap_or(0);
@@ -195,8 +199,8 @@ pub(super) fn check_result(target: &Target) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the eviction count of each master without RESTORE-STATE, by run ID. Only our memory estimate prevents
-/// evictions there.
+/// Returns the eviction count of each master without RESTORE-STATE, keyed by run ID. These masters evict keys during
+/// the restore if the memory estimate was too low.
 pub(super) fn evictions(target: &Target) -> BTreeMap<String, u64> {
     let masters = target.masters.iter().filter(|master| master.is_claimed && !master.has_state());
     masters
@@ -216,7 +220,8 @@ pub fn usable_bytes(info: &Info) -> u64 {
     lowest_limit(info, &LIMITS[1..]).map_or(u64::MAX, |(_, limit)| limit)
 }
 
-/// Returns the memory of the keys that are deleted or overwritten, with their share of the indexes and expiry times.
+/// Returns the memory freed by deleting or overwriting keys, including their share of the search indexes and expiration
+/// times.
 fn freed_bytes(master: &Master, changes: &RestoreChanges) -> u64 {
     let (lost, number) =
         (changes.census.of(master.slots.numbers()), |name| master.info.number(name).unwrap_or(0));
@@ -238,8 +243,8 @@ fn allocated(index_bytes: u64) -> u64 {
     index_bytes.saturating_add(index_bytes / 8)
 }
 
-/// Returns the overhead per key, per expiration time and per element of a large collection, on top of the size of a
-/// Balas entry.
+/// Returns the overhead in bytes per key, per expiration time and per element of a large collection, on top of the size
+/// of a Balas entry.
 fn overheads(master: &Master) -> (u64, u64, u64) {
     match master.recipient {
         Recipient::Balas => (18, 12, 0),

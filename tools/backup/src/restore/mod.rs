@@ -1,6 +1,7 @@
-//! `balas restore`: checks the files and the target, has its plan approved, writes the keys as a client, and compares the result.
+//! `balas restore`: checks the files and the target, asks the user to approve the plan, writes the keys as a client,
+//! and verifies the result.
 //!
-//! **Invariant:** sending a key twice does no harm. So after any interruption, the restore goes back to its last checkpoint.
+//! **Invariant:** sending a key is idempotent, so an interrupted restore can safely resume from its last checkpoint.
 
 mod census;
 mod changes;
@@ -58,7 +59,7 @@ enum ExistingKeysPolicy {
     Merge = 2,
 }
 
-/// The files of a restore, and the keys that it takes from them.
+/// The input of a restore: the files, the selected keys, and how to apply them to the target.
 struct RestoreJob {
     archive: Archive,
     selection: Selection,
@@ -69,7 +70,7 @@ struct RestoreJob {
 }
 
 impl RestoreJob {
-    /// Returns an ID that is equal for two invocations if one can resume the other.
+    /// Returns a hash of the files and options. An invocation can only resume a restore that has the same ID.
     fn id(&self) -> String {
         let mut hash =
             Sha256::new().chain_update(self.contents.sha256s.concat()).chain_update([self.mode as u8]);
@@ -89,8 +90,9 @@ impl RestoreJob {
         hex(&hash.finalize())
     }
 
-    /// Whether this job can resume from `checkpoint`. `--merge` needs a recent one, because saved values must overwrite
-    /// client writes made since. `--replace` never resumes, because no client keys may remain.
+    /// Whether this job can resume from `checkpoint`. `--merge` needs a recent checkpoint, because resuming skips keys
+    /// that clients may have changed since, and the backup's values must win. `--replace` never resumes, because it
+    /// must also delete any keys that clients have written since.
     fn continues(&self, checkpoint: &Checkpoint) -> bool {
         let is_recent = self.selection.now_ms.saturating_sub(checkpoint.unix_ms) < CHECKPOINT_AGE_MS_MAX;
         checkpoint.job == self.id()
@@ -120,7 +122,7 @@ impl RestoreJob {
         self.mode == ExistingKeysPolicy::Replace && self.has_all_documents()
     }
 
-    /// Fails unless the plan has declared this effect on the keys of the scope.
+    /// Fails unless the approved plan includes `effect` for the keys in scope.
     fn require(&self, target: &Target, effect: Effect, approval: &Approval) -> Result<(), Error> {
         for master in target.masters.iter().filter(|master| master.slots.count_common(&self.scope.slots) > 0)
         {
@@ -130,12 +132,12 @@ impl RestoreJob {
         Ok(())
     }
 
-    /// Whether a new index can cover keys that are not from the files.
+    /// Whether the target may keep existing keys that a new search index would cover.
     fn may_keep_documents(&self, target: &Target) -> bool {
         target.keys_in(Some(0)) > 0 && !self.replaces_documents()
     }
 
-    /// Reads the keys of the files. `visit` also learns whether each one is restored.
+    /// Calls `visit` for each key in the files, with a flag that says whether the key is selected for the restore.
     fn for_each_saved_key(
         &self,
         mut visit: impl FnMut(Key<'_>, bool) -> Result<(), ReadError>,
@@ -153,7 +155,7 @@ impl RestoreJob {
     }
 }
 
-/// Returns the database of the target, if only one is restored.
+/// Returns the database to restore into, or `None` if all databases are restored.
 fn database(args: &Restore) -> Result<Option<u64>, Error> {
     let db = args.access.login.servers.defaults.database.map(u64::try_from).transpose();
     match (db.map_err(|_| Error::Usage(client::UriError::Database.to_string()))?, args.map_db) {
@@ -176,7 +178,7 @@ fn open(args: &Restore) -> Result<Archive, Error> {
     Ok(archive)
 }
 
-/// Verifies the files, and finds the part of the target that they are for.
+/// Verifies the files, connects to the target, and determines which slots and databases the restore covers.
 fn prepare(args: &Restore) -> Result<(Target, RestoreJob), Error> {
     let db = database(args)?;
     let archive = open(args)?;
@@ -196,7 +198,7 @@ fn prepare(args: &Restore) -> Result<(Target, RestoreJob), Error> {
         (_, true) => ExistingKeysPolicy::Merge,
         _ => ExistingKeysPolicy::Refuse,
     };
-    // Check this first, because verification can take a long time.
+    // Reject a nonempty target early, because verifying the files can take a long time.
     if Checkpoint::read(&mut target)?.is_empty() {
         checks::no_keys(&target, db, mode, false)?;
     }
@@ -234,7 +236,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     let Some(approval) = changes.plan(&target, &job).approve(&changes.permit(&job), args.consent)? else {
         return Ok(());
     };
-    // Check the target again, because the user may have been slow to answer.
+    // Check the target again, because it may have changed while the confirmation prompt was waiting.
     target.room = room;
     target.reconnect()?;
     target.retry(checks::accepts_writes)?;
@@ -337,7 +339,8 @@ impl RestoreRun {
             let masters = target.run_ids();
             // Load the libraries before deleting anything, because a server may reject them.
             changes.libraries.load(target, job, approval)?;
-            // A checkpoint that lists no masters is never resumed.
+            // Leave `masters` empty until the setup below is done, so that an interruption starts over: a checkpoint
+            // that lists no masters is never resumed.
             (checkpoint.masters, checkpoint.done, checkpoint.keys) = Default::default();
             checkpoint.write(target)?;
             if job.mode == ExistingKeysPolicy::Replace {

@@ -15,8 +15,8 @@ pub(super) struct OriginalMaxmemory {
     is_percentage: bool,
 }
 
-/// Restores the original limits. Clients can forge a checkpoint, so this changes only target nodes that have exactly
-/// the raised value.
+/// Restores the original limits. Any client could forge a checkpoint, so a node is changed only if it belongs to the
+/// target and its `maxmemory` is exactly the value that an older release would have set.
 pub(super) fn set_back(target: &Target, limits: &[OriginalMaxmemory]) -> Result<(), Error> {
     let replicas = target.masters.iter().flat_map(|master| online_replicas(&master.info));
     for node in replicas.chain(target.masters.iter().map(|master| master.address().clone())) {

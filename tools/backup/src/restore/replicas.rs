@@ -1,5 +1,5 @@
-//! Waits for the replicas at the end of a restore. A partitioned master accepts keys for a while, and is then replaced
-//! by a replica that lacks them.
+//! Waits for the replicas to receive the keys at the end of a restore. Without this wait, a partitioned master could
+//! accept the keys and then be replaced by a replica that lacks them.
 
 use super::target::{Master, Target};
 use crate::deployment::{Deployment, Kind};
@@ -12,8 +12,8 @@ use survey::Error;
 /// excludes it.
 const GETACK_BYTES: u64 = 37;
 
-/// Waits until the replicas have all writes so far, or until one of the masters with these run IDs is gone. After `--timeout`, it only
-/// warns, because a replica can stay behind for other reasons.
+/// Waits until the replicas have acknowledged all writes so far, or until a master in `run_ids` restarts or is
+/// replaced. Exceeding `--timeout` only prints a warning, because a replica can lag even without a partition.
 pub(super) fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Error> {
     let mut ends = HashMap::new();
     let mut timeout = target.timeout.clone();

@@ -21,7 +21,8 @@ pub(super) struct Scope {
     pub db: Option<u64>,
     pub slots: SlotSet,
     pub pattern: Option<Vec<u8>>,
-    /// Slots that are excluded because the files appear to come from other shards, although no manifest says so.
+    /// Slots that are excluded because the files probably do not cover them. This is a guess from the distribution of
+    /// keys, used when no manifest lists the slots reliably.
     pub doubtful: SlotSet,
     /// Whether the files cover the whole target, including its functions, which all slots and databases share.
     pub is_whole: bool,
@@ -50,13 +51,14 @@ impl Scope {
         let slots = claimed.without(&doubtful);
         let pattern = selection.pattern.clone();
         let may_be_whole = claimed.is_all() && pattern.is_none() && !has_other_db(db);
-        // Doubtful slots make only a merge partial, because the other modes refuse to run if the target has keys there.
-        // Files without keys are exempt, because they are restored only for their functions.
+        // Doubtful slots make the restore partial only with `--merge`: the other modes refuse to run if the target has
+        // keys in those slots. Files without keys still count as whole, because their only purpose is to restore
+        // functions.
         let is_whole = may_be_whole && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());
         Scope { db, slots, pattern, doubtful, is_whole, may_be_whole }
     }
 
-    /// Returns an ID that is equal for two scopes with the same keys.
+    /// Returns a hash of the scope's database, pattern and slots.
     pub(super) fn id(&self) -> String {
         hex(&Sha256::digest(format!("{:?}", (self.db, &self.pattern, Vec::from_iter(self.slots.numbers())))))
     }
@@ -73,7 +75,7 @@ impl Scope {
         self.db.is_none_or(|own| own == db)
     }
 
-    /// Returns the keys in `slots` that match this scope's database and pattern.
+    /// Returns a selector for the keys in `slots` that match this scope's database and pattern.
     pub(super) fn keys_in(&self, slots: &SlotSet) -> Keys {
         Keys { db: self.db, slots: slots.numbers().collect(), pattern: self.pattern.clone() }
     }

@@ -1,5 +1,8 @@
-//! The masters into which keys are restored. Commands go to the owners of their slots in batches, and are repeated after a
-//! redirect, a failover or a lost connection.
+//! The masters into which keys are restored. Commands are batched, routed by slot, and retried after a redirect, a
+//! failover or a lost connection.
+//!
+//! A restore *claims* each master that it writes to with RESTORE-STATE CLAIM, which locks out other restores and
+//! requests extra memory.
 
 use super::checkpoint::Checkpoint;
 use super::memory::MemoryAllowance;
@@ -37,7 +40,7 @@ pub(super) struct Master {
     pub recipient: Recipient,
     /// Whether the restore writes to this master.
     pub is_claimed: bool,
-    /// How far a restore may exceed its `maxmemory`. `None` if it lacks RESTORE-STATE, or the user may not run that.
+    /// How far a restore may exceed this master's `maxmemory`. `None` if RESTORE-STATE is unsupported or denied.
     pub claimable_bytes: Option<u64>,
     /// The checkpoint that RESTORE-STATE GET returned when the connection was opened.
     pub checkpoint: Option<Checkpoint>,
@@ -53,7 +56,8 @@ impl Master {
         check_is_master(address, &info)?;
         let ahead_ms = client.time_us()?.map_or(0, |us| (us / 1000) as i64 - unix_ms());
         client.set_timeout(Some(TIMEOUT))?;
-        // A large value can exceed `maxmemory-clients`. Ignore error replies, because the user may lack permission.
+        // Disable client eviction, because a large value can exceed `maxmemory-clients`. Ignore error replies, because
+        // the user may lack permission.
         match client.request(&["CLIENT", "NO-EVICT", "ON"]).map_err(Error::from) {
             Err(error) if !error.is_reply() => return Err(error),
             _ => {}
@@ -95,7 +99,8 @@ impl Master {
         self.client.address()
     }
 
-    /// Returns the lowest limit on command size and its directive, or `u64::MAX` if CONFIG GET is denied.
+    /// Returns the lowest limit on command size, in bytes, and the name of the directive that sets it. The limit is
+    /// `u64::MAX` if CONFIG GET is denied.
     pub(super) fn command_limit(&mut self) -> (u64, &'static str) {
         let limit = |name| {
             Some((Info::from_pairs(&self.client.request(&["CONFIG", "GET", name]).ok()?).number(name)?, name))
@@ -121,15 +126,16 @@ impl Master {
         Ok(())
     }
 
-    /// Writes directly to the socket. Each connection's output buffer would otherwise stay at its peak size.
+    /// Writes directly to the socket, bypassing the connection's output buffer, which would stay allocated at its peak
+    /// size.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let socket = self.client.connection().socket();
         let sent = socket.write_all(bytes).and_then(|()| socket.flush());
         sent.map_err(|error| ClientError::Lost(error).at(self.address()).into())
     }
 
-    /// Runs `command` with each of these keys as its last argument, except for the checkpoint. `take` gets the database,
-    /// the key and the reply.
+    /// Runs `command` once for each key that matches `keys`, with the key as the last argument. Skips the checkpoint
+    /// key. `take` receives the database, the key and the reply.
     pub(super) fn call_for_keys(
         &mut self,
         keys: &Keys,
@@ -164,7 +170,7 @@ impl Master {
         Ok(())
     }
 
-    /// Gives the replicas some time to catch up. One that is too far behind would need a full sync.
+    /// Waits briefly for the replicas to catch up, so that they do not fall far enough behind to need a full sync.
     pub(super) fn wait_for_replicas(&mut self) -> Result<(), Error> {
         let info = Info::parse(&self.client.request(&["INFO", "replication"])?.text());
         let count = online_replicas(&info).len().to_string();
@@ -198,7 +204,7 @@ fn recipient(address: &Address, info: &Info) -> Result<Recipient, Error> {
         .ok_or_else(|| Error::Usage(format!("{address} is not Balas, Valkey or Redis 7 or later")))
 }
 
-/// A batch whose replies are not read yet.
+/// A batch that has been sent, but whose replies have not been read yet.
 pub(super) struct SentBatch {
     /// For each master, the indexes of the commands sent to it.
     commands: Result<Vec<Vec<usize>>, Error>,
@@ -238,7 +244,7 @@ impl Target {
         Ok(target)
     }
 
-    /// Waits until no other restore writes to the masters of these slots, and keeps others out from then on.
+    /// Claims the masters of `slots`, first waiting for any other restore to release them.
     pub(super) fn claim(&mut self, slots: SlotSet, is_dry_run: bool) -> Result<(), Error> {
         let run = (!is_dry_run).then(|| RandomState::new().hash_one(unix_ms()).to_string());
         self.retry(|Target { masters, room, .. }| {
@@ -262,8 +268,8 @@ impl Target {
         self.masters.iter().any(|master| master.is_claimed && !master.has_state())
     }
 
-    /// Connects to the masters. The old connections stay open until the new ones hold the claims, unless a server
-    /// refuses a second connection.
+    /// Connects to the masters. The old connections stay open until the new ones have taken over the claims, so that no
+    /// other restore can start in between. If a server refuses a second connection, the old ones are closed first.
     fn connect(&mut self) -> Result<(), Error> {
         match self.connect_beside() {
             Err(Error::Node(error)) if error.cause.code() == "ERR" && !self.masters.is_empty() => {
@@ -298,7 +304,7 @@ impl Target {
         Ok(())
     }
 
-    /// Finds the masters again, and reads their INFO.
+    /// Rediscovers the masters, reconnects, and refreshes their INFO.
     pub(super) fn reconnect(&mut self) -> Result<(), Error> {
         self.connect().or_else(|error| self.recover(error))?;
         self.timeout.renew();
@@ -316,7 +322,7 @@ impl Target {
         }
     }
 
-    /// Repeats a step until it succeeds, each time with new connections.
+    /// Runs `step`, reconnecting and retrying after transient errors until the timeout expires.
     pub(super) fn retry<T>(
         &mut self,
         mut step: impl FnMut(&mut Target) -> Result<T, Error>,
@@ -342,12 +348,12 @@ impl Target {
         self.masters.iter().map(Master::now_ms).max().unwrap_or_else(unix_ms)
     }
 
-    /// Returns the number of keys at the time of connecting.
+    /// Returns the total key count as of the last reconnect.
     pub(super) fn keys(&self) -> u64 {
         self.keys_in(None)
     }
 
-    /// Like [`Target::keys`], for one database or for all.
+    /// Like [`Target::keys`], but counts only the database `wanted`, if specified.
     pub(super) fn keys_in(&self, wanted: Option<u64>) -> u64 {
         let databases = self.masters.iter().flat_map(|master| master.info.databases());
         databases.filter(|(db, _)| wanted.is_none_or(|wanted| wanted == *db)).map(|(_, keys)| keys).sum()

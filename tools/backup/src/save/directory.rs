@@ -17,9 +17,9 @@ pub(super) struct Directory {
 
 /// Keeps a second backup from overwriting the files of this one.
 enum OverwriteProtection {
-    /// `None` if the file system has no locks for directories, like NFS.
+    /// A lock on a local directory. `None` if the file system cannot lock directories, as with NFS.
     Lock { _lock: Option<Flock<File>> },
-    /// A bucket has no locks, so the names of the files have a random part.
+    /// A random tag that makes the file names unique. Used for S3 buckets, which have no locks.
     Tag(u32),
 }
 
@@ -107,7 +107,8 @@ impl Directory {
     }
 }
 
-/// Removes the files of a backup that was killed while renaming them. Its unfinished manifest lists them.
+/// Cleans up after a backup process that was killed while giving its files their final names. Removes the files listed
+/// in its unfinished manifest.
 fn remove_uncommitted(location: &Location) -> io::Result<()> {
     if location.is_local()
         && !location.path.join(manifest::NAME).try_exists()?

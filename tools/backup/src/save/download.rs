@@ -1,4 +1,4 @@
-//! Gets one snapshot as a replica does, checks it, and writes it to its file.
+//! Downloads a node's snapshot with PSYNC, as a replica would, validating it while writing it to a file.
 
 use super::directory::Directory;
 use super::source::{Deadline, Position, Source};
@@ -42,12 +42,12 @@ impl<'t> DownloadContext<'t> {
         self.bar.inc_length(source.keys());
     }
 
-    /// Runs a step of a download. If it fails, the others end with [`Error::Interrupted`].
+    /// Runs a step of a download. If the step fails, all other downloads are canceled with [`Error::Interrupted`].
     pub(super) fn run<T>(&self, step: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         step().inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))
     }
 
-    /// Waits for more bytes.
+    /// Waits for more data from `node`. Fails on cancellation, on the read timeout, or once `limit` has passed.
     fn receive(&self, from: &mut Connection, node: &Address, limit: Option<Deadline>) -> Result<(), Error> {
         let silence = Deadline::after(SILENCE_MS_MAX);
         while !silence.is_over() {
@@ -160,7 +160,7 @@ struct TeeReader<'c> {
     path: PathBuf,
     hash: Context,
     bytes: u64,
-    /// Why a read has failed.
+    /// The cause of a failed read. It is stored here because `Read` can only return an `io::Error`.
     error: Option<Error>,
 }
 

@@ -1,4 +1,4 @@
-//! Tells the nodes the time of their last backup, which they show as a metric.
+//! Sends the time of the last backup to the nodes, which expose it as a metric.
 
 use crate::args::Backup;
 use crate::deployment::{Deployment, Kind, online_replicas, with_short_timeout};
@@ -9,11 +9,11 @@ use survey::Error;
 /// A placeholder timestamp meaning that backups are expected, so that the metric exists even if none ever succeeds.
 pub(super) const EXPECTED: i64 = 0;
 
-/// Sends the backup time to all nodes, including replicas so that it survives a failover. Errors are ignored, because
-/// the alert needs only one node.
+/// Sends the backup time to all nodes. Replicas are included so that the metric survives a failover. Errors are
+/// ignored, because the alert for overdue backups needs the metric from only one node.
 pub(super) fn report(deployment: &mut Deployment, args: &Backup, unix_ms: i64) {
     let Ok(layout) = deployment.layout() else { return };
-    // The backup of one shard must not silence the alert for its cluster.
+    // Do not report a single-shard backup, which would silence the alert for the whole cluster.
     if layout.view.is_some() && (args.only_node || deployment.kind == Kind::Sentinel) {
         return;
     }
@@ -30,7 +30,7 @@ fn tell(node: &Address, auth: &Auth, unix_ms: i64) -> Result<Vec<Address>, Error
     let mut client = Client::open(node, auth)?;
     let info = client.info()?;
     if info.is_balas() {
-        // Earlier releases do not know the option.
+        // Ignore errors: earlier releases do not support this option.
         let _ = client.request(&["REPLCONF", "backup-time", &unix_ms.to_string()]);
     }
     Ok(online_replicas(&info))

@@ -1,4 +1,5 @@
-//! `balas backup`: gets a snapshot of each shard, and tries again if something has changed in a way that could make the backup wrong.
+//! `balas backup`: downloads a snapshot of each shard. Retries if a concurrent change, such as a failover or slot
+//! migration, could have made the backup inconsistent.
 
 mod directory;
 mod download;

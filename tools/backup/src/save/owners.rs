@@ -1,4 +1,5 @@
-//! Makes sure that each slot has the same master before and after the snapshots begin. Otherwise, its keys could be in no file.
+//! Verifies that each slot has the same master before and after the snapshots begin. If a slot moved in between, its
+//! keys could be missing from every file.
 
 use super::source::can_pause;
 use crate::deployment::{
@@ -18,7 +19,7 @@ pub(crate) struct SlotOwnership {
     view: Option<View>,
     /// The state that each master reported at the first check.
     claims: Vec<MasterState>,
-    /// Whether the masters are asked for `can_pause`, which needs the permission to run REPLCONF.
+    /// Whether to probe the masters for pause support. Probing requires permission to run REPLCONF.
     wants_pause: bool,
     /// Whether all masters support REPLCONF BACKUP-PAUSE.
     pub can_pause: bool,
@@ -27,7 +28,7 @@ pub(crate) struct SlotOwnership {
 #[derive(PartialEq)]
 struct MasterState {
     run_id: String,
-    /// Reveals a slot that was migrated away and back.
+    /// The master's config epoch. A change reveals a migration even if the slot has since moved back.
     config_epoch: u64,
     can_pause: bool,
 }
@@ -85,7 +86,8 @@ impl SlotOwnership {
         })
     }
 
-    /// Fails if a supposedly empty master has slots. The target of a migration learns of its new slots first.
+    /// Fails if a master that was listed without slots reports having some. Each is asked directly, because a
+    /// migration's target learns of its new slots before the other nodes do.
     fn check_masters_without_slots(&self) -> Result<(), Error> {
         let nodes = self.view.iter().flat_map(View::members);
         let masters = nodes.filter(|node| node.is_master() && node.slots.is_empty() && !node.is_suspected());
@@ -107,7 +109,8 @@ fn disagrees(address: &Address) -> Error {
     )
 }
 
-/// Returns the seed as the only shard. In a cluster, it has the slots of its master, and those that it imports key by key.
+/// Returns a layout whose only shard is the seed node. In a cluster, the layout covers the slots of the node's shard,
+/// plus any slots that the node is importing in a key-by-key migration.
 pub(crate) fn of_one_node(deployment: &Deployment) -> Result<ShardLayout, Error> {
     let master = deployment.seed.clone();
     let mut slots = vec![ALL_SLOTS];

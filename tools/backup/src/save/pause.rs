@@ -1,5 +1,5 @@
-//! Pauses writes on all masters, so that their snapshots share one point in time. A pause ends when its connection
-//! closes.
+//! Pauses writes on all masters, so that their snapshots share one point in time. A pause ends automatically if the
+//! connection that requested it closes.
 
 use super::source::{Deadline, Position};
 use crate::deployment::Shard;
@@ -8,7 +8,7 @@ use common::parallel::in_parallel;
 use std::time::Duration;
 use survey::Error;
 
-/// Ends the pause of a connection.
+/// The command that ends the pause requested on the same connection.
 pub(super) const END: [&str; 3] = ["REPLCONF", "backup-pause", "0"];
 
 pub(super) struct Pause {

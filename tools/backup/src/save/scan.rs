@@ -87,7 +87,8 @@ fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(SlotOwnership,
     Ok((owners, nodes))
 }
 
-/// Reads the functions, and notes in `saved` what the backup will lack.
+/// Reads the node's function libraries, and records in `saved` whether the backup will omit any functions or search
+/// indexes.
 fn prepare<'n>(
     number: usize,
     node: &'n mut Node,

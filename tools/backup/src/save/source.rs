@@ -1,4 +1,4 @@
-//! Chooses the node from which a shard is read: a replica that follows its master closely, or else the master.
+//! Chooses the node from which to download each shard: an up-to-date replica if there is one, otherwise the master.
 
 use super::pause;
 use crate::args::Backup;
@@ -68,7 +68,7 @@ pub(super) struct Source {
     pub client: Client,
     info: Info,
     is_replica: bool,
-    /// The snapshot must have all writes up to here.
+    /// The replication position up to which the snapshot must include all writes.
     needed: Position,
 }
 
@@ -106,7 +106,7 @@ impl SourceSelector {
         }
     }
 
-    /// Runs a step of a snapshot. If it fails, later attempts prefer other nodes.
+    /// Runs a step of a snapshot download. If it fails because of `node`, later attempts prefer other nodes.
     pub(super) fn avoid_on_failure<T>(
         &self,
         node: Address,
@@ -129,7 +129,8 @@ impl SourceSelector {
         }
         let needed = Position::of(&info);
         let mut replicas = online_replicas(&info);
-        // If the master refuses backups, do not fall back to a replica of another version, which would allow one.
+        // If the master refuses backups because of a restore, skip its replicas too: a replica running a different
+        // version might serve the incomplete data.
         replicas.retain(|_| self.uses_replicas && info.is_master() && !refuses_backups(&info));
         let replica =
             replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
@@ -149,7 +150,7 @@ impl SourceSelector {
         }
         let mut client = Client::open(address, &with_short_timeout(&self.auth))?;
         let info = client.info()?;
-        // A writable replica can have other keys than its master.
+        // Skip writable replicas, whose keys can differ from the master's.
         let is_copy = info.is_linked() && info.text("slave_read_only") != "0";
         let mut source = Source { client, info, is_replica: true, needed: needed.clone() };
         // Skip a replica that reports an unfinished restore. The report may be stale, because a master of another
@@ -185,8 +186,8 @@ impl Source {
 
     /// Sends the REPLCONF options that request only a snapshot, without the replication stream.
     ///
-    /// The transfer is diskless, even though stock servers then wait for `repl-diskless-sync-delay`. A disk-based sync
-    /// would replace their dump.rdb, and they would refuse writes if saving it failed.
+    /// The transfer is diskless, even though Redis and Valkey then wait for `repl-diskless-sync-delay`. A disk-based
+    /// sync would replace their dump.rdb, and they would refuse writes if saving it failed.
     fn introduce(&mut self, choice: &SourceSelector) -> Result<(), Error> {
         // Accept a disconnected replica only if it has keys, because an empty one may never have synced.
         let is_stale = choice.accepts_stale && self.info.link() == Some(MasterLink::Down) && self.keys() > 0;
@@ -197,7 +198,8 @@ impl Source {
         // remember it forever.
         let is_listed = self.info.is_master() && !self.info.is_balas();
         let hides = is_listed && (choice.has_sentinel || self.may_have_sentinel());
-        // Announce Valkey's own version, or it may choose an older format that cannot represent all keys.
+        // Echo Valkey's version back to it, so that it does not fall back to an older RDB format that cannot represent
+        // all keys.
         let version = Some(self.info.text("valkey_version"));
         let version = version.filter(|version| !version.is_empty() && !self.info.is_balas());
         let options = [
@@ -209,7 +211,7 @@ impl Source {
         ];
         for (name, value) in options.into_iter().flatten() {
             match self.client.request(&["REPLCONF", name, value]) {
-                // Old servers do not know every option.
+                // Ignore ERR replies: older servers do not support every option.
                 Err(error) if error.cause.code() != "ERR" => return Err(error.into()),
                 _ => {}
             }
@@ -225,7 +227,7 @@ impl Source {
                 .is_ok_and(|found| found.items().is_empty())
     }
 
-    /// Waits until the node has the writes of its master up to a position.
+    /// Waits until the node has replicated its master's writes up to `position`.
     pub(super) fn catch_up(&mut self, position: Position, deadline: Deadline) -> Result<(), Error> {
         self.needed = position;
         self.client.set_timeout(Some(Duration::from_millis(deadline.limit_ms)))?;
@@ -246,8 +248,8 @@ impl Source {
         Ok(())
     }
 
-    /// Fails if a snapshot at this position lacks required writes. Redis and Valkey may reuse a snapshot that is
-    /// already in progress.
+    /// Fails if a snapshot at `position` lacks required writes. This can happen because Redis and Valkey may reuse a
+    /// snapshot that is already in progress.
     pub(super) fn check_snapshot(&self, position: &Position) -> Result<(), Error> {
         // Accept a changed replication ID from a master, which generates a new one when its first replica connects.
         match position.includes(&self.needed) || !self.is_replica && position.id != self.needed.id {

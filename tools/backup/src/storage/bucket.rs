@@ -14,7 +14,8 @@ use std::time::Duration;
 use survey::Error;
 use tokio::runtime::{Builder, Handle};
 
-/// How long a request may continue after a signal, so that an upload that is just starting can still be aborted.
+/// How long a request may continue after a signal. This lets a request that creates a multipart upload return the
+/// upload ID, which is needed to abort the upload.
 const GRACE: Duration = Duration::from_millis(500);
 /// The error codes that a bucket with Object Lock returns for an upload without a checksum.
 const CHECKSUM_CODES: [&str; 3] = ["InvalidArgument", "InvalidRequest", "MissingContentMD5"];
@@ -38,7 +39,7 @@ struct Bucket {
     endpoint: String,
 }
 
-/// An object, or the prefix of several.
+/// An S3 object, or a key prefix that acts as a directory.
 #[derive(Clone)]
 pub struct Object {
     bucket: Arc<Bucket>,
@@ -118,7 +119,7 @@ impl Object {
 
     pub fn list(&self) -> io::Result<Listing> {
         let found = self.wait(self.store().list_with_delimiter(Some(&self.key)))?;
-        // Some programs create an empty object for the directory itself.
+        // Skip the empty placeholder object that some programs create for the directory itself.
         let name = |key: &Path| key.filename().filter(|_| *key != self.key).map(str::to_owned);
         Ok(Listing {
             files: found.objects.iter().filter_map(|file| Some((name(&file.location)?, file.size))).collect(),
@@ -153,7 +154,8 @@ impl Object {
     }
 }
 
-/// Returns the code and the text of the innermost cause. The rest of a reply is left out, because it can quote a session token.
+/// Returns the S3 error code and message of the innermost cause. The rest of the response is omitted, because it can
+/// contain a session token.
 fn cause(mut error: &dyn std::error::Error) -> (String, String) {
     while let Some(source) = error.source() {
         error = source;

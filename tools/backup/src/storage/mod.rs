@@ -1,4 +1,4 @@
-//! Files and directories, in the file system or in a bucket of S3. The commands treat both alike.
+//! A common interface to files and directories on the local file system and in S3 buckets.
 
 mod bucket;
 mod reader;
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use survey::Error;
 use upload::Upload;
 
-/// The suffix of a local file that has not been published yet.
+/// The suffix of a local file that is still being written and has not been renamed to its final name.
 pub(crate) const UNFINISHED: &str = ".partial";
 
 /// A file or a directory, which need not exist.
@@ -31,7 +31,7 @@ pub struct Location {
 
 #[derive(Default)]
 pub struct Listing {
-    /// The length of each file, by its name.
+    /// The size in bytes of each file, keyed by name.
     pub files: BTreeMap<String, u64>,
     /// The subdirectories. Symbolic links are excluded, so that no backup is counted twice.
     pub directories: Vec<String>,
@@ -116,14 +116,14 @@ impl Location {
             let meta = object.head()?;
             return Ok(OpenFile { bytes: meta.size, handle: Handle::Object(object.clone(), meta.e_tag) });
         }
-        // Opening a pipe would wait for its writer.
+        // Check the file type first, because opening a named pipe would block until it has a writer.
         if !fs::metadata(&self.path)?.is_file() {
             return Err(io::Error::other("it is not a regular file"));
         }
         OpenFile::local(File::open(&self.path)?)
     }
 
-    /// Returns the beginning of a file.
+    /// Reads up to `bytes_max` bytes from the start of the file.
     pub fn read(&self, bytes_max: u64) -> io::Result<Vec<u8>> {
         let file = self.open()?;
         let mut content = Vec::new();
@@ -131,7 +131,7 @@ impl Location {
         Ok(content)
     }
 
-    /// Creates a file of roughly `expected_bytes`. A local file is readable only by its owner.
+    /// Creates a file, using `expected_bytes` as a size hint. A local file is readable only by its owner.
     pub fn create(&self, expected_bytes: u64) -> io::Result<NewFile> {
         if let Some(object) = &self.object {
             return Ok(NewFile::Object(Upload::begin(object.clone(), expected_bytes)?));
@@ -153,7 +153,7 @@ impl Location {
         step().and_then(|()| file.publish())
     }
 
-    /// Creates an empty file in this directory, unless it exists.
+    /// Creates the empty marker file `name` in this directory. Succeeds if it already exists.
     pub fn mark(&self, name: &str) -> Result<(), Error> {
         let file = self.join(name);
         match file.object.as_ref().map_or_else(|| File::create_new(&file.path).map(drop), |new| new.put(&[]))
@@ -175,13 +175,13 @@ impl Location {
         }
     }
 
-    /// Makes the names in a directory durable. In a bucket, they always are.
+    /// Fsyncs a local directory to make its entries durable. Does nothing in S3, where writes are already durable.
     pub fn sync(&self) -> io::Result<()> {
         if !self.is_local() {
             return Ok(());
         }
         match File::open(&self.path)?.sync_all() {
-            // Some network file systems cannot sync a directory.
+            // Ignore EINVAL: some network file systems cannot sync a directory.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
             result => result,
         }
@@ -213,7 +213,7 @@ enum Handle {
     Object(Object, Option<String>),
 }
 
-/// Reads a part of a file, independently of other readers.
+/// A reader for a byte range of a file, with its own read position.
 pub(crate) type Section<'f> = Box<dyn Read + Send + 'f>;
 
 impl OpenFile {

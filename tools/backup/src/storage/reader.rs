@@ -1,5 +1,5 @@
-//! Reads an object in blocks. Each block is a separate request, so it can be retried alone and a slow reader never
-//! times out.
+//! Reads an S3 object in blocks. Each block is a separate request, so it can be retried individually and a slow
+//! consumer cannot cause a request timeout.
 
 use super::bucket::{Object, RUNTIME};
 use bytes::{Buf, Bytes};
@@ -17,7 +17,7 @@ pub(super) struct Reader<'o> {
     e_tag: Option<&'o str>,
     /// The unread part of the current block.
     block: Bytes,
-    /// The following blocks, each with its length.
+    /// The read-ahead requests for the next blocks, each with its expected length in bytes.
     requests: VecDeque<(u64, JoinHandle<object_store::Result<Bytes>>)>,
     unrequested: Range<u64>,
 }

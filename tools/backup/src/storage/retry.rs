@@ -67,14 +67,14 @@ async fn attempt(client: &HttpClient, request: HttpRequest) -> Result<(HttpRespo
 fn is_temporary(reply: &HttpResponse, body: &[u8]) -> bool {
     match reply.status().as_u16() {
         408 | 429 | 500 | 502.. => true,
-        // File data could contain text that looks like an error code.
+        // Do not search file data for an error code, because it can contain arbitrary text.
         _ if reply.headers().contains_key("content-range") => false,
         _ => element(&String::from_utf8_lossy(body), "<Code>")
             .is_some_and(|code| TEMPORARY_CODES.contains(&code)),
     }
 }
 
-/// Returns the text after an opening tag.
+/// Returns the text between the first occurrence of the opening XML tag `tag` and the next tag.
 pub(super) fn element<'x>(xml: &'x str, tag: &str) -> Option<&'x str> {
     Some(xml.split_once(tag)?.1.split_once('<')?.0)
 }

@@ -1,7 +1,7 @@
-//! Reads the settings for S3 from the `AWS_*` variables.
+//! Reads the S3 settings from the `AWS_*` environment variables.
 //!
-//! **Invariant:** without `--instance-credentials`, the settings have keys or a web identity. With neither, `object_store`
-//! would ask a metadata service.
+//! **Invariant:** unless `--instance-credentials` is passed, the settings include access keys or a web identity. This
+//! keeps `object_store` from falling back to the instance metadata service.
 
 use super::retry::RetryLayer;
 use crate::args::Storage;
@@ -13,7 +13,8 @@ use std::io;
 use std::time::Duration;
 use survey::Error;
 
-/// Short enough that a hung request is retried before the node aborts its snapshot transfer.
+/// The timeout for one S3 request. It is short enough that a hung upload is retried before the node being backed up
+/// aborts its snapshot transfer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub(super) fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3Builder, Error> {
@@ -21,11 +22,11 @@ pub(super) fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3
         .with_client_options(client_options()?)
         .with_http_connector(RetryLayer { inner: ReqwestConnector::default(), wait_s })
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-        // Not every store has DeleteObjects.
+        // Delete objects individually, because not every store supports DeleteObjects.
         .with_disable_bulk_delete(true);
     for (name, value) in std::env::vars_os() {
         let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
-        // A secret that was made from a file often ends with a line feed.
+        // Trim whitespace, because a secret read from a file often ends with a newline.
         let value = value.trim();
         let Some(key) = key_of(&name).filter(|_| !value.is_empty()) else { continue };
         if let Some(expected) = unmet_form(key, value) {
@@ -44,7 +45,8 @@ pub(super) fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3
         ));
     }
     if endpoint(&settings).is_some_and(|url| url.starts_with("http://")) {
-        // Plain HTTP must work even if the machine has no CA certificates.
+        // Skip loading the system's CA certificates, so that plain HTTP works on a machine that has none. A web
+        // identity still needs them to reach STS.
         let key = Key::Client(ClientConfigKey::NoSystemCertificates);
         settings = settings.with_allow_http(true).with_config(key, (!has_web_identity).to_string());
     }
@@ -56,7 +58,7 @@ pub(super) fn endpoint(settings: &AmazonS3Builder) -> Option<String> {
 }
 
 fn client_options() -> Result<ClientOptions, Error> {
-    // This fails only if a provider is already installed.
+    // Ignore the error, which only means that a provider is already installed.
     #[expect(deprecated, reason = "rustls prefers providers with post-quantum algorithms")]
     let _ = transport::rustls::crypto::ring::default_provider().install_default();
     let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
@@ -78,8 +80,8 @@ fn key_of(variable: &str) -> Option<Key> {
     }
 }
 
-/// If `value` is invalid, describes the expected format. `object_store` panics on values that it cannot put in a
-/// request.
+/// Returns a description of the expected format if `value` is invalid. This check is needed because `object_store`
+/// panics on values that it cannot put in a request.
 fn unmet_form(key: Key, value: &str) -> Option<&'static str> {
     let is_url = || {
         ["http://", "https://"]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinSet;
 
-/// The limits of S3.
+/// S3's limits for multipart uploads: the minimum part size and, below, the maximum number of parts.
 const PART_BYTES_MIN: u64 = 5 << 20;
 const PARTS_MAX: u64 = 10_000;
 /// The factor by which a file may exceed its expected size.
@@ -25,7 +25,7 @@ static BUDGET: Semaphore = Semaphore::const_new(BUDGET_BYTES);
 pub struct Upload {
     object: Object,
     parts: Box<dyn MultipartUpload>,
-    /// Some stores need parts of equal length.
+    /// The part size. It is fixed for the whole upload, because some stores require equal-sized parts.
     part_bytes: usize,
     unsent: Option<(PutPayloadMut, SemaphorePermit<'static>)>,
     requests: JoinSet<object_store::Result<()>>,

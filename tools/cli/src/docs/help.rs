@@ -1,4 +1,4 @@
-//! The command `help`, and the options that show hints without a terminal.
+//! The `help` command, and a way to test argument hints without a terminal.
 
 use super::{Builtin, Command, Docs, syntax};
 use crate::error::{Error, Result};
@@ -25,7 +25,7 @@ pub(crate) fn print_overview(console: &mut Console, builtin: Builtin) -> Result 
 }
 
 impl Docs {
-    /// Describes the commands of a group such as `@list`, or those whose name starts with the words of `topic`.
+    /// Prints help for `topic`, which is either a group such as `@list` or the leading words of a command name.
     pub(crate) fn print_help(&self, console: &mut Console, topic: &[Vec<u8>]) -> Result {
         let group = topic.first().and_then(|word| word.strip_prefix(b"@"));
         let fits = |command: &&Command| {
@@ -62,8 +62,8 @@ impl Command {
     }
 }
 
-/// Checks the hints in a file. Each line has two quoted words: what is typed, and its hint. The exit code is the number
-/// of wrong hints.
+/// Runs the hint test cases in a file. Each line has two quoted strings: the input and the expected hint. The exit code
+/// is the number of failures, capped at 255.
 pub(crate) fn check_hints(console: &mut Console, docs: &Docs, path: &Path, is_verbose: bool) -> Result {
     let file = std::fs::read(path).map_err(Error::local(format!("Can't open file '{}'", path.display())))?;
     let lines = file.split(|&byte| byte == b'\n').filter(|line| !line.starts_with(b"#"));

@@ -10,7 +10,7 @@ pub(super) struct Argument {
     pub kind: Kind,
     pub is_optional: bool,
     pub is_multiple: bool,
-    /// Each repetition starts with the token.
+    /// Whether `token` is repeated before each value.
     pub repeats_token: bool,
 }
 
@@ -27,11 +27,11 @@ pub(super) enum Kind {
 /// The result of matching arguments against the leading words of a line.
 struct Match {
     words: usize,
-    /// The syntax of what can follow within these arguments. It is empty if they are complete.
+    /// The syntax of the part of these arguments that can still be typed. Empty if they are complete.
     hint: String,
 }
 
-/// Returns the syntax of what can follow `words`. It is empty if the words do not fit the arguments.
+/// Returns the syntax of the arguments that can follow `words`, or an empty string if `words` do not match `arguments`.
 pub(super) fn hint(arguments: &[Argument], words: &[Vec<u8>]) -> String {
     let found = match_sequence(arguments, words).filter(|found| found.words == words.len());
     found.map(|found| found.hint).unwrap_or_default()
@@ -75,7 +75,7 @@ fn match_options(options: &[Argument], words: &[Vec<u8>]) -> Match {
 }
 
 impl Argument {
-    /// Matches this argument and its repetitions. A match has at least one word.
+    /// Matches this argument and its repetitions. A successful match consumes at least one word.
     fn match_all(&self, words: &[Vec<u8>]) -> Option<Match> {
         let mut found = self.match_once(words)?;
         if !self.is_multiple {
@@ -87,7 +87,7 @@ impl Argument {
             let Some(next) = next else { break };
             found = Match { words: found.words + next.words, hint: next.hint };
         }
-        // Like in redis-cli, the closing bracket of an optional list stays.
+        // Keep the closing bracket of a partly typed optional list, to match redis-cli.
         let end = if self.is_optional { "]" } else { "" };
         Some(Match { words: found.words, hint: join([found.hint, self.repetition()], " ") + end })
     }

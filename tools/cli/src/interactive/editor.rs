@@ -21,7 +21,7 @@ pub(super) struct LineEditor {
 
 impl LineEditor {
     pub(super) fn new() -> io::Result<LineEditor> {
-        // Without bracketed paste, each pasted line is a command of its own.
+        // Disable bracketed paste, so that each pasted line runs as a separate command.
         let config =
             Config::builder().bracketed_paste(false).max_history_size(LINES_MAX).map_err(io::Error::other)?;
         let mut editor = new_editor(config.build(), EditorHelper::default())?;
@@ -55,14 +55,14 @@ impl LineEditor {
             line.as_deref().filter(|line| !line.trim().is_empty() && !line.lines().any(is_secret))
         {
             self.editor.add_history_entry(line).map_err(io::Error::other)?;
-            // In a container, the home directory is often missing or read-only.
+            // Ignore write errors: in a container, the home directory is often missing or read-only.
             let _ = self.file.as_ref().map(|file| file.add(line));
         }
         Ok(line)
     }
 }
 
-/// Reads a line, and shows a star for each character.
+/// Reads a line, echoing each character as an asterisk.
 pub(super) fn read_masked(prompt: &str) -> io::Result<Option<String>> {
     let config = Config::builder().bracketed_paste(false).color_mode(ColorMode::Forced).build();
     read(&mut new_editor(config, EditorHelper { masks_line: true, ..EditorHelper::default() })?, prompt)
@@ -80,7 +80,7 @@ fn read(editor: &mut Editor<EditorHelper, MemHistory>, prompt: &str) -> io::Resu
         match editor.readline(prompt) {
             Ok(line) => return Ok(Some(line)),
             Err(ReadlineError::Eof | ReadlineError::Interrupted) => return Ok(None),
-            // The line is not UTF-8, and is dropped.
+            // Discard a line that is not valid UTF-8, and prompt again.
             Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {}
             Err(error) => return Err(io::Error::other(error)),
         }

@@ -9,10 +9,10 @@ use std::path::PathBuf;
 pub(super) const LINES_MAX: usize = 100;
 const OWNER_ONLY: u32 = 0o600;
 
-/// Commands that always name a user or a password.
+/// Commands whose arguments always include a username or password.
 const SECRET_COMMANDS: &[&str] = &["auth", "acl setuser", "acl getuser", "acl deluser"];
 
-/// Commands and their keywords that are followed by a username or password.
+/// Commands that may contain credentials, each with the keywords that precede a username or password.
 #[rustfmt::skip]
 const SECRET_OPTIONS: &[(&str, &[&str])] = &[
     ("hello", &["auth"]),
@@ -61,7 +61,8 @@ impl HistoryFile {
 
 /// Whether a line may contain a password.
 pub(super) fn is_secret(line: &str) -> bool {
-    // A line with a missing quote or a missing argument contains the password all the same.
+    // Fall back to splitting on whitespace: a malformed line, such as one with an unclosed quote, can still contain a
+    // password.
     let unquoted = || line.replace(['"', '\''], " ").split_whitespace().map(Vec::from).collect();
     let words = words::split(line.as_bytes()).unwrap_or_else(unquoted);
     let has_count = words.first().is_some_and(|word| words::leading_number::<f64>(word).is_some());

@@ -6,8 +6,8 @@ use crate::error::{Error, Result};
 use std::io::{self, BufRead, BufReader, IsTerminal, Stdin};
 use std::rc::Rc;
 
-/// The read buffer size. It exceeds [`Stdin`]'s internal buffer, so reads bypass that buffer and no input can be hidden
-/// there.
+/// The read buffer size in bytes. It exceeds [`Stdin`]'s internal buffer, so reads bypass that buffer and `has_pending`
+/// sees all buffered input.
 const BUFFER_LEN: usize = 64 << 10;
 const CONTEXT: &str = "Reading from standard input";
 
@@ -29,7 +29,7 @@ impl Input {
         matches!(self, Input::Terminal(_))
     }
 
-    /// Whether input has been read that is not used yet.
+    /// Whether the read buffer contains unconsumed input.
     pub(super) fn has_pending(&self) -> bool {
         matches!(self, Input::Stream(reader) if !reader.buffer().is_empty())
     }
@@ -50,7 +50,7 @@ impl Input {
         }
     }
 
-    /// Returns the next line, or `None` at the end of the input, and after Ctrl-C or Ctrl-D.
+    /// Returns the next line, or `None` on end of input, Ctrl-C or Ctrl-D.
     pub(super) fn read_line(&mut self, prompt: impl FnOnce() -> String) -> Result<Option<Vec<u8>>> {
         let line = match self {
             Input::Terminal(editor) => editor.read_line(&prompt()).map(|line| line.map(String::into_bytes)),

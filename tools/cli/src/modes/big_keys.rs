@@ -8,7 +8,7 @@ use crate::output::escape::to_quoted;
 use client::Connection;
 use protocol::Value;
 
-/// Each type with the command for its length and the unit, in the order in which redis-cli prints them.
+/// The core types as `(name, length command, unit)`, in the order in which redis-cli prints them.
 const TYPES: [(&str, &str, &str); 6] = [
     ("list", "LLEN", "items"),
     ("hash", "HLEN", "fields"),
@@ -18,7 +18,7 @@ const TYPES: [(&str, &str, &str); 6] = [
     ("zset", "ZCARD", "members"),
 ];
 
-/// These types are listed only if a key has them.
+/// Module types, in the same format as `TYPES`. Each is reported only if the scan finds a key of that type.
 const MODULE_TYPES: [(&str, &str, &str); 2] =
     [("MBbloom--", "BF.CARD", "items"), ("ReJSON-RL", "MEMORY USAGE", "bytes")];
 
@@ -30,7 +30,7 @@ pub(crate) enum SizeMetric {
 
 pub(crate) struct TypeTotals {
     pub name: String,
-    /// The command that measures a key. The length of most modules' values is unknown.
+    /// The command that measures a key, or `None` if no such command is known, as for most module types.
     pub command: Option<&'static str>,
     pub unit: &'static str,
     pub keys: u64,
@@ -87,7 +87,7 @@ impl Totals {
         totals
     }
 
-    /// Returns the index of the new type.
+    /// Adds a type, and returns its index in `types`.
     fn add_type(&mut self, name: String, command: Option<&'static str>, unit: &'static str) -> usize {
         let (command, unit) = if self.measure == SizeMetric::Memory {
             (Some("MEMORY USAGE"), "bytes")
@@ -176,7 +176,7 @@ impl TypeTotals {
         Ok(0)
     }
 
-    /// Counts a key. Returns a line for the user if it is the biggest one so far.
+    /// Counts a key. If it is the biggest of its type so far, returns a progress message.
     pub(crate) fn add(&mut self, key: &[u8], size: u64) -> Option<String> {
         self.keys += 1;
         self.total_size = self.total_size.saturating_add(size);

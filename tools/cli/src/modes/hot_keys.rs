@@ -9,7 +9,7 @@ use client::Connection;
 
 pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
     let mut search = KeySearch::start(connection, console, options, "hot")?;
-    // Counters and quoted names, the hottest first.
+    // Pairs of LFU counter and quoted key name, hottest first.
     let mut hottest: Vec<(i64, String)> = Vec::new();
     while let Some(keys) = search.next_page(connection, console)? {
         for key in &keys {

@@ -1,4 +1,4 @@
-//! `--keystats`: the memory and the length of all keys, in the tables of redis-cli 8.
+//! `--keystats`: reports the memory usage and length of all keys, in the same table format as redis-cli 8.
 
 use super::big_keys::{SizeMetric, Totals, TypeTotals};
 use super::scan::{self, Scan, ratio};
@@ -36,7 +36,7 @@ struct Stats {
     largest_max: usize,
     /// The number of keys of each rounded size.
     sizes: BTreeMap<u64, u64>,
-    /// The number of keys in each class of [`NAME_CLASSES`].
+    /// The number of keys in each bucket of [`NAME_CLASSES`].
     names: [u64; NAME_CLASSES.len() + 1],
     name_bytes: u64,
     longest_name: u64,
@@ -84,7 +84,8 @@ impl Stats {
         }
     }
 
-    /// Measures a page of keys. Types are added to both totals in the same order, so their indexes match.
+    /// Measures one SCAN page of keys. Types are added to `memory` and `lengths` in the same order, so a type has the
+    /// same index in both.
     fn measure(
         &mut self,
         connection: &mut Connection,
@@ -224,7 +225,7 @@ impl Stats {
     }
 }
 
-/// Returns a text such as `3 items` or `1.50K`.
+/// Formats `size` in the type's unit, such as `3 items` or `1.50K`.
 fn amount(of_type: &TypeTotals, size: u64) -> String {
     if of_type.unit == "bytes" { bytes(size) } else { format!("{size} {}", of_type.unit) }
 }

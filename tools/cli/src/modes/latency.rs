@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const SECOND: Duration = Duration::from_secs(1);
 const HISTORY_PERIOD: Duration = Duration::from_secs(15);
 
-/// The 256-color palette for shares from 0 to 100%.
+/// The ANSI 256-color codes that show a bucket's share of the samples, from 0 to 100%.
 const COLORS: &[u8] =
     &[0, 233, 234, 235, 237, 239, 241, 243, 245, 247, 144, 143, 142, 184, 226, 214, 208, 202, 196];
 const GREYS: &[u8] = &[0, 233, 234, 235, 237, 239, 241, 243, 245, 247, 249, 251, 253];
@@ -59,9 +59,9 @@ impl LatencyStats {
         self.count += 1;
     }
 
-    /// Prints milliseconds. The standard format replaces the previous result on the same line.
+    /// Prints the statistics in milliseconds. The standard format overwrites the previous result on the same line.
     fn print(&self, console: &mut Console, format: Format) -> Result {
-        // Round outward, so that the average always lies between the integer minimum and maximum.
+        // Round the minimum down and the maximum up, so that the average always lies between them.
         let min = self.min.unwrap_or_default().as_millis();
         let max = self.max.as_micros().div_ceil(1000);
         let avg = self.total.as_secs_f64() * 1000.0 / self.count as f64;
@@ -80,7 +80,8 @@ impl LatencyStats {
     }
 }
 
-/// Measures forever in the standard format. In the other formats, prints one result and ends.
+/// Runs `--latency`. With the standard output format, measures indefinitely. With other formats, prints one result and
+/// returns.
 pub(crate) fn summary(link: &mut Link, console: &mut Console, options: &Options) -> Result {
     let format = options.style.format;
     let start = clock::now();
@@ -151,7 +152,8 @@ fn fill_buckets(link: &mut Link, console: &mut Console, period: Duration) -> Res
     }
 }
 
-/// Repeats a short calculation, and reports how long the system has kept the process from running.
+/// Runs `--intrinsic-latency`: repeatedly times a short computation to measure the operating system's scheduling
+/// delays.
 pub(crate) fn intrinsic(console: &mut Console, duration: Duration) -> Result {
     let stop = StopRequest::install()?;
     let start = clock::now();
@@ -159,7 +161,7 @@ pub(crate) fn intrinsic(console: &mut Console, duration: Duration) -> Result {
     let mut worst_us = 0;
     let elapsed = loop {
         let before = clock::now();
-        // This takes a few microseconds, and makes no system call.
+        // The timed workload: a few microseconds of computation with no system calls.
         black_box((0..1000).fold(runs, |state, step| black_box(state.wrapping_mul(31) ^ step)));
         let after = clock::now();
         runs += 1;

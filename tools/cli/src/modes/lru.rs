@@ -1,4 +1,4 @@
-//! `--lru-test`: uses the server as a cache, and prints the hit rate of every second.
+//! `--lru-test`: simulates a cache workload, and prints the hit rate every second.
 
 use super::scan::ratio;
 use crate::clock;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const PIPELINE_LEN: usize = 250;
 const VALUE_LEN: usize = 5;
-/// With this exponent, a fifth of the keys gets four fifths of the requests.
+/// The power-law exponent, chosen so that 20% of the keys receive 80% of the requests.
 const SKEW: f64 = 7.2;
 
 pub(crate) fn run(connection: &mut Connection, console: &mut Console, keys: u64) -> Result {

@@ -1,4 +1,4 @@
-//! `--pipe`: sends standard input to the server, and counts the replies meanwhile.
+//! `--pipe`: streams standard input to the server while counting the replies.
 
 use crate::clock;
 use crate::error::{Error, Result};
@@ -25,7 +25,8 @@ pub(crate) fn run(connection: &mut Connection, console: &mut Console, timeout: O
     let mut last_progress = clock::now();
     loop {
         let sent = input.send(connection);
-        // If the server has closed the connection, its last reply says why.
+        // Read the replies before checking for a send error: if the server closed the connection, its last reply may
+        // explain why.
         if tally.receive(connection, console)? {
             last_progress = clock::now();
         }
@@ -72,7 +73,7 @@ fn wait(
     Ok(fds[1].any() == Some(true))
 }
 
-/// Standard input, followed by an ECHO command whose reply is the last one.
+/// The data to send: standard input, followed by an ECHO of a random marker that identifies the final reply.
 struct Input {
     chunk: Vec<u8>,
     unsent: Range<usize>,
@@ -80,7 +81,9 @@ struct Input {
 }
 
 impl Input {
-    /// Requires: the previous chunk is sent.
+    /// Reads the next chunk from standard input, or prepares the final ECHO at end of input.
+    ///
+    /// Requires: the previous chunk has been sent completely.
     fn read(&mut self, marker: &str) -> Result {
         match nix::unistd::read(io::stdin(), &mut self.chunk) {
             Ok(0) => {
@@ -96,7 +99,7 @@ impl Input {
         Ok(())
     }
 
-    /// Sends as much as the socket accepts. Returns whether that was everything.
+    /// Sends as much as the socket accepts. Returns whether the whole chunk has been sent.
     fn send(&mut self, connection: &mut Connection) -> io::Result<bool> {
         let mut send_all = || {
             while !self.unsent.is_empty() {

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 use tempfile::NamedTempFile;
 
-/// Saves a snapshot at `path`. "-" is standard output.
+/// Downloads a snapshot to `path`, or to standard output if `path` is "-".
 pub(crate) fn save(
     connection: &mut Connection,
     console: &mut Console,
@@ -59,7 +59,8 @@ fn replace_file(connection: &mut Connection, payload: Payload, path: &Path) -> R
     let _ = fchown(&new, Some(earlier.uid()), Some(earlier.gid()));
     let failed = || Error::local("Error writing data to file");
     new.as_file().set_permissions(earlier.permissions()).map_err(failed())?;
-    // A file that is mounted into a container cannot be replaced, only overwritten.
+    // Fall back to copying if the rename fails: a file that is bind-mounted into a container can only be overwritten in
+    // place.
     if let Err(refused) = new.persist(path) {
         fs::copy(refused.file.path(), path).and_then(|_| File::open(path)?.sync_all()).map_err(failed())?;
     }
@@ -72,14 +73,14 @@ fn write_file(connection: &mut Connection, payload: Payload, path: &Path) -> Res
     let mut file = opened.map_err(failed("Error opening"))?;
     let write = |bytes: &[u8]| file.write_all(bytes).map_err(Error::local("Error writing data to file"));
     let len = transfer(connection, payload, write)?;
-    // Pipes and devices do not support fsync.
+    // Sync only regular files, because pipes and devices do not support fsync.
     if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
         file.sync_all().map_err(failed("Fail to fsync"))?;
     }
     Ok(len)
 }
 
-/// Asks for the replication stream without keys, and prints it.
+/// Runs `--replica`: requests a sync with an empty snapshot, and prints the replication stream.
 pub(crate) fn replicate(link: &mut Link, console: &mut Console, style: &Style) -> Result {
     let connection = link.connection()?;
     configure(connection, console, "capa", "eof")?;
@@ -123,7 +124,8 @@ fn skip_snapshot(connection: &mut Connection, console: &mut Console, payload: Pa
     Ok(connection.flush()?)
 }
 
-/// Sends REPLCONF, and returns whether the server has accepted it. Old servers do not know every option.
+/// Sends a REPLCONF option, and returns whether the server accepted it. A rejection is only a warning, because older
+/// servers do not support every option.
 fn configure(connection: &mut Connection, console: &mut Console, option: &str, value: &str) -> Result<bool> {
     console.warn(format!("sending REPLCONF {option} {value}"));
     let Some(refusal) = connection.call(&["REPLCONF", option, value])?.error() else { return Ok(true) };
@@ -131,7 +133,8 @@ fn configure(connection: &mut Connection, console: &mut Console, option: &str, v
     Ok(false)
 }
 
-/// Sends the queued command, and reads what precedes the snapshot. Returns `None` if no snapshot follows.
+/// Sends the queued SYNC or PSYNC, and reads the snapshot's header. Returns `None` for a partial resync, which has no
+/// snapshot.
 fn start(connection: &mut Connection, console: &mut Console) -> Result<Option<Payload>> {
     connection.flush()?;
     let receive = receiver("Error reading bulk length while SYNCing");
@@ -149,7 +152,7 @@ fn start(connection: &mut Connection, console: &mut Console) -> Result<Option<Pa
     Payload::parse(&line).map(Some).ok_or(Error::Unexpected("SYNC"))
 }
 
-/// Passes the snapshot to `write`, without the mark after it. Returns its length.
+/// Streams the snapshot to `write`, excluding any trailing EOF marker. Returns the snapshot's size in bytes.
 fn transfer(
     connection: &mut Connection,
     mut rest: Payload,

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 const CLEAR_LINE: &str = "\r\x1b[0K";
 
-/// Returns the reply to `command` and the time that it took. If the connection ends while a terminal
-/// shows the output, connects again every second.
+/// Runs `command`, and returns its reply and round-trip time. If the connection is lost and standard output is a
+/// terminal, tries to reconnect once per second.
 pub(super) fn sample(link: &mut Link, console: &mut Console, command: &str) -> Result<(Value, Duration)> {
     let mut attempt = 0_u64;
     loop {

@@ -1,4 +1,4 @@
-//! `--scan`, and the keyspace scan shared by the other key modes.
+//! `--scan`, and the keyspace scan shared by `--bigkeys`, `--memkeys`, `--hotkeys` and `--keystats`.
 
 use crate::error::{Error, Result};
 use crate::interrupt::StopRequest;
@@ -43,7 +43,7 @@ enum ScanState {
 }
 
 pub(crate) struct Scan {
-    /// The next SCAN. Its second word is the cursor.
+    /// The next SCAN command, with the cursor at index 1.
     command: Vec<Vec<u8>>,
     step: ScanState,
     stop: StopRequest,
@@ -75,13 +75,14 @@ impl Scan {
         self.stop.is_made()
     }
 
-    /// Returns the cursor after the last page, unless the walk is complete.
+    /// Returns the cursor from which to resume, or `None` if the scan is complete.
     pub(crate) fn cursor(&self) -> Option<String> {
         (self.step != ScanState::Complete).then(|| String::from_utf8_lossy(&self.command[1]).into_owned())
     }
 
-    /// Queues the next SCAN, so that it needs no round trip of its own. Requires: the caller queues nothing after it
-    /// before it calls [`Scan::next_page`].
+    /// Pipelines the next SCAN behind the commands already queued, to save a round trip.
+    ///
+    /// Requires: no further commands are queued until [`Scan::next_page`] is called.
     pub(crate) fn request_ahead(&mut self, connection: &mut Connection) {
         if self.step == ScanState::Due && self.interval.is_none() {
             connection.queue(&self.command);
@@ -127,7 +128,7 @@ pub(crate) struct KeySearch {
 }
 
 impl KeySearch {
-    /// Prints the introduction, which names the `subject` of the search.
+    /// Starts the scan and prints an introduction. `subject` describes the keys to find, such as "biggest" or "hot".
     pub(crate) fn start(
         connection: &mut Connection,
         console: &mut Console,
@@ -173,18 +174,19 @@ impl KeySearch {
     }
 }
 
-/// Makes a connection ready to read all keys, and returns their number.
+/// Enables reads on a cluster replica, and returns the number of keys in the selected database.
 pub(crate) fn prepare_reads(connection: &mut Connection) -> Result<u64> {
     let size = connection.call(&["DBSIZE"])?;
     if let Some(reply) = size.error() {
         return Err(Error::Refused { context: "Couldn't determine DBSIZE", reply });
     }
-    // A replica in a cluster needs this. Other servers may refuse it.
+    // Cluster replicas redirect reads without READONLY. Ignore an error reply, because other servers may reject the
+    // command.
     connection.call(&["READONLY"])?;
     Ok(size.integer().ok_or(Error::Unexpected("DBSIZE"))?.unsigned_abs())
 }
 
-/// Returns 0 if `whole` is 0.
+/// Returns `part / whole`, or 0 if `whole` is 0.
 pub(crate) fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }

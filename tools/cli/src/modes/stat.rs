@@ -32,7 +32,7 @@ pub(crate) fn run(link: &mut Link, console: &mut Console, interval: Option<Durat
 fn row(info: &Info, previous_requests: &mut Option<u64>) -> String {
     let number = |name| info.number(name).unwrap_or(0);
     let total = number("total_commands_processed");
-    // After a restart, the server counts from 0.
+    // Saturate at zero, because a server restart resets the counter.
     let new = previous_requests.map_or(0, |previous| total.saturating_sub(previous));
     *previous_requests = Some(total).filter(|&total| total > 0);
     let child = match ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "loading"].map(number) {

@@ -1,4 +1,5 @@
-//! Parses the command line like redis-cli: options are whole words, and the first other word starts the command.
+//! Parses the command line like redis-cli: each option is a separate argument, and the first non-option argument starts
+//! the command.
 
 use super::{ClusterCommand, DebugMode, Mode, Options, Protocol, StdinArgument, variable};
 use crate::output::Format;
@@ -14,7 +15,7 @@ use std::time::Duration;
 const PASSWORD_WARNING: &str =
     "Warning: Using a password with '-a' or '-u' option on the command line interface may not be safe.";
 
-/// The names after `--cluster-` of the options without a value.
+/// The `--cluster-*` options that take no value, without the prefix.
 #[rustfmt::skip]
 const CLUSTER_FLAGS: &[&str] = &[
     "copy", "fix-with-unreachable-masters", "fix-with-unreachable-primaries", "from-askpass", "key-by-key",
@@ -22,7 +23,7 @@ const CLUSTER_FLAGS: &[&str] = &[
     "slave", "use-atomic-slot-migration", "use-empty-masters", "use-empty-primaries", "yes",
 ];
 
-/// The names after `--cluster-` of the options with one value.
+/// The `--cluster-*` options that take one value, without the prefix.
 #[rustfmt::skip]
 const CLUSTER_SETTINGS: &[&str] = &[
     "from", "from-pass", "from-user", "master-id", "pipeline", "primary-id", "replicas", "slots", "threshold",
@@ -90,7 +91,7 @@ pub(crate) fn parse(args: Vec<OsString>) -> Result<CliAction> {
     }
 }
 
-/// The words of the command line that are not parsed yet.
+/// The command-line arguments that have not been parsed yet.
 #[derive(Default)]
 struct Args {
     rest: VecDeque<Vec<u8>>,
@@ -132,7 +133,7 @@ impl Args {
         number.ok_or_else(|| UsageError::Value { option: self.option.clone(), value: text(&value) })
     }
 
-    /// Returns `None` for a time that is not positive.
+    /// Parses a duration in seconds. Returns `None` if it is zero or negative.
     fn seconds(&mut self) -> Result<Option<Duration>> {
         Ok(Duration::try_from_secs_f64(self.number()?).ok().filter(|time| !time.is_zero()))
     }
@@ -147,7 +148,7 @@ struct Parser {
     args: Args,
     options: Options,
     access: ConnectionSettings,
-    /// The names of the options so far.
+    /// The names of the options parsed so far.
     given: Vec<String>,
 }
 
@@ -333,7 +334,7 @@ impl Parser {
         self.given.iter().any(|given| given == option)
     }
 
-    /// Applies the rules that concern several options, and the environment.
+    /// Validates and resolves option combinations, and applies the environment variables.
     fn finish(mut self) -> Result<CliAction> {
         for (first, second) in [("-c", "-s"), ("-2", "-3"), ("-x", "-X"), ("-4", "-6")] {
             if self.has(first) && self.has(second) {

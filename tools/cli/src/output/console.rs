@@ -1,4 +1,4 @@
-//! Standard output and standard error. Everything that the CLI prints passes here.
+//! Standard output and standard error. All CLI output goes through this module.
 
 use super::escape::{self, Notation};
 use crate::error::{Error, Result};
@@ -8,17 +8,19 @@ use std::io::{self, IsTerminal, Write};
 /// The buffer size at which output is flushed.
 const BUFFER_LEN: usize = 64 * 1024;
 
-/// Returns whether standard output is a terminal, or FAKETTY says to behave as if it were one.
+/// Returns whether standard output is a terminal. Setting the `FAKETTY` environment variable forces this to true.
 pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal() || env::var_os("FAKETTY").is_some()
 }
 
-/// Returns whether TERM names a terminal for which redis-cli uses colours.
+/// Returns whether to use colors, based on the same `TERM` check as redis-cli.
 pub(crate) fn has_colors() -> bool {
     env::var("TERM").is_ok_and(|name| name.contains("xterm"))
 }
 
-/// **Invariant:** only [`Console::control`] sends control sequences to a terminal, unless `--raw` was given.
+/// Buffered output that escapes control characters when writing to a terminal.
+///
+/// **Invariant:** unless `--raw` was passed, only [`Console::control`] sends control sequences to a terminal.
 pub(crate) struct Console {
     pending: Vec<u8>,
     escapes_output: bool,
@@ -43,7 +45,7 @@ impl Console {
         self.print("\n")
     }
 
-    /// Prints `text`. On a terminal, its control characters are written in `notation`.
+    /// Prints `text`. On a terminal, control characters are escaped using `notation`.
     pub(crate) fn print_with(&mut self, text: &[u8], notation: Notation) -> Result {
         if self.escapes_output {
             escape::harmless(&mut self.pending, text, notation);
@@ -78,9 +80,9 @@ impl Console {
         written
     }
 
-    /// Prints a line to standard error, after the output so far.
+    /// Flushes standard output, then prints a line to standard error.
     pub(crate) fn warn(&mut self, text: impl AsRef<[u8]>) {
-        // The warning is worth printing even if standard output is closed.
+        // Ignore flush errors, so that the warning is printed even if standard output is closed.
         let _ = self.flush();
         let hidden = std::str::from_utf8(text.as_ref()).map(client::secrets::hide);
         let mut line = [hidden.as_ref().map_or(text.as_ref(), String::as_bytes), b"\n"].concat();
@@ -88,7 +90,7 @@ impl Console {
             let text = std::mem::take(&mut line);
             escape::harmless(&mut line, &text, Notation::Hex);
         }
-        // There is no other place to report this failure.
+        // Ignore write errors: there is nowhere else to report them.
         let _ = io::stderr().write_all(&line);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-/// Appends `bytes` in double quotes, in printable ASCII. The CLI accepts this form as input.
+/// Appends `bytes` as a double-quoted string, escaped to printable ASCII. The CLI accepts this form as input.
 pub(crate) fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     for &byte in bytes {
@@ -20,14 +20,14 @@ pub(crate) fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
 }
 
-/// Returns what [`quoted`] appends.
+/// Like [`quoted`], but returns a new string.
 pub(crate) fn to_quoted(bytes: &[u8]) -> String {
     let mut out = Vec::new();
     quoted(&mut out, bytes);
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// Appends `bytes` as a JSON string. Bytes that are not UTF-8 stay as they are.
+/// Appends `bytes` as a JSON string. Invalid UTF-8 is copied unchanged.
 pub(crate) fn json(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     for &byte in bytes {
@@ -74,7 +74,7 @@ impl Notation {
 /// Appends `bytes`, escaping all control characters except tabs and line endings, so that a terminal cannot interpret
 /// them.
 ///
-/// This includes the codes from 0x80 to 0x9f, both in UTF-8 and as single bytes.
+/// The C1 control codes (0x80 to 0x9f) are escaped too, whether they appear as UTF-8 or as raw bytes.
 pub(crate) fn harmless(out: &mut Vec<u8>, bytes: &[u8], notation: Notation) {
     for chunk in bytes.utf8_chunks() {
         let mut characters = chunk.valid().chars().peekable();

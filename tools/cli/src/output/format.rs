@@ -7,7 +7,7 @@ use protocol::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Format {
-    /// With types, quotes and numbered elements.
+    /// The human-readable format, with type labels, quoted strings and numbered elements.
     Standard,
     Raw,
     Csv,
@@ -24,7 +24,7 @@ pub(crate) struct Style {
     pub reply_delimiter: Vec<u8>,
 }
 
-/// Appends a string in some form of quotes.
+/// A function that quotes a string and appends it to a buffer.
 type Quote = fn(&mut Vec<u8>, &[u8]);
 
 impl Style {
@@ -74,7 +74,7 @@ impl Style {
         }
     }
 
-    /// Prints a push that is not the answer to a subscription.
+    /// Prints a push message that is unrelated to Pub/Sub, such as a client-side caching invalidation.
     pub(crate) fn print_push(&self, console: &mut Console, push: &Value) -> Result {
         match push.items() {
             [Value::Bulk(kind), Value::Array(keys)]

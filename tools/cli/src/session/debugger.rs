@@ -1,4 +1,4 @@
-//! The client's part of the Lua debugger.
+//! The client side of the Lua debugger.
 
 use super::Session;
 use crate::error::{Error, Result};
@@ -51,7 +51,8 @@ impl Session<'_> {
         matches!(self.debugger, Debugger::Running(_))
     }
 
-    /// Makes the next EVAL start the debugger. Fails if the server refuses, because the script would then run for real.
+    /// Makes the next EVAL start the debugger. Fails if the server rejects SCRIPT DEBUG, because the script would
+    /// otherwise run normally and change data.
     pub(crate) fn arm_debugger(&mut self, mode: DebugMode) -> Result {
         let word = if mode == DebugMode::Sync { "sync" } else { "yes" };
         if let Some(reply) = self.link.connection()?.call(&["SCRIPT", "DEBUG", word])?.error() {
@@ -61,7 +62,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Prints the lines of the debugger. If they end the session, prints the result of the script too.
+    /// Prints the debugger's output. If the output ends the debugging session, also prints the script's result.
     pub(super) fn print_debugger_reply(&mut self, reply: &Value) -> Result {
         let Value::Array(lines) = reply else {
             self.style.print_bare(self.console, reply)?;
@@ -88,7 +89,8 @@ impl Session<'_> {
         let is_sync = matches!(self.debugger, Debugger::Running(DebugMode::Sync));
         self.debugger = Debugger::Off;
         self.style.format = Format::Standard;
-        // A session that ends before the first prompt never started, for example because the script does not compile.
+        // `interrupt` is set only once the REPL has started. If the session ends before that, it failed to start, for
+        // example because the script does not compile.
         let has_started = self.interrupt.is_some();
         if !has_started {
             self.console.println("Eval debugging session can't start:")?;
@@ -100,7 +102,7 @@ impl Session<'_> {
         }
         let undone = if is_sync { "" } else { " -- dataset changes rolled back" };
         self.console.println(format!("\n(Lua debugging session ended{undone})\n"))?;
-        // The server closes the connection when a debugging session ends.
+        // Reconnect, because the server closes the connection when a debugging session ends.
         self.connect()
     }
 }

@@ -1,4 +1,4 @@
-//! Prints what the server sends without being asked: after MONITOR, and after a subscription.
+//! Prints streaming output from the server: MONITOR lines and Pub/Sub messages.
 
 use super::{Session, tracking};
 use crate::error::Result;
@@ -10,7 +10,7 @@ use std::os::fd::AsFd;
 const BANNER: &str = "Reading messages... (press Ctrl-C to quit or any key to type command)\r";
 
 impl Session<'_> {
-    /// Prints commands until the connection ends. In the interactive mode, Ctrl-C starts a new connection.
+    /// Prints MONITOR output until the connection closes. In interactive mode, Ctrl-C stops monitoring by reconnecting.
     pub(super) fn monitor(&mut self) -> Result {
         let interrupt = self.interrupt.clone();
         let caught = interrupt.as_ref().map(|interrupt| interrupt.catch());
@@ -37,7 +37,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Prints messages until standard input is readable. Ctrl-C ends the subscriptions with a new connection.
+    /// Prints Pub/Sub messages until standard input is readable. Ctrl-C drops all subscriptions by reconnecting.
     pub(crate) fn print_messages_until_input(&mut self, has_input: bool) -> Result {
         let Some(interrupt) = self.interrupt.clone() else { return self.print_messages() };
         let ctrl_c = interrupt.catch();
@@ -84,7 +84,7 @@ struct CbreakGuard {
 }
 
 impl CbreakGuard {
-    /// Returns `None` if standard input is no terminal.
+    /// Puts the terminal into cbreak mode. Returns `None` if standard input is not a terminal.
     fn enter() -> Option<CbreakGuard> {
         let before = termios::tcgetattr(io::stdin()).ok()?;
         let mut changed = before.clone();
@@ -96,7 +96,7 @@ impl CbreakGuard {
 
 impl Drop for CbreakGuard {
     fn drop(&mut self) {
-        // This fails only if the terminal is gone.
+        // Ignore errors: this fails only if the terminal is gone.
         let _ = termios::tcsetattr(io::stdin(), SetArg::TCSANOW, &self.before);
     }
 }

@@ -7,7 +7,7 @@ use crate::output::Console;
 use crate::words::{is_any, leading_number};
 use protocol::Value;
 
-/// The commands that are confirmed by messages with their name.
+/// The subscription commands. The server confirms each with a message whose first element is the command name.
 pub(super) const SUBSCRIPTIONS: &[&str] =
     &["subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ssubscribe", "sunsubscribe"];
 const MESSAGES: &[&str] = &["message", "pmessage", "smessage"];
@@ -55,7 +55,8 @@ fn abort_transaction(link: &mut Link) {
     }
 }
 
-/// If `value` is a message of Pub/Sub, returns its kind, and notes how many subscriptions are left.
+/// If `value` is a Pub/Sub message, returns its kind. For a subscribe or unsubscribe confirmation, also updates the
+/// subscription count in `state`.
 pub(super) fn observe_message<'a>(state: &mut State, value: &'a Value) -> Option<&'a [u8]> {
     let items = match value {
         Value::Push(items) => items,

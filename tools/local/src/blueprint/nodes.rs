@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 use survey::Error;
 use survey::table::plural;
 
-/// The port directives. The first server uses the configured values, and the others use the ports after them.
+/// The directives that specify a port. The first server uses the configured values, and later servers count up from
+/// there.
 const PORTS: [&str; 6] = [
     "port",
     "tls-port",
@@ -93,13 +94,15 @@ impl DeploymentTemplate<'_> {
 
     /// Returns the first server's ports other than its main client port.
     fn further_ports(&self) -> impl Iterator<Item = (&'static str, u16)> {
-        // `cluster up` opens the HTTP ports later, so that a node starts even if its port is taken.
+        // Skip `http-port` for `cluster up`, which sets it after startup so that a port conflict cannot keep a node
+        // from starting.
         let opens_http = (self.options.starter, self.options.shape) == (StartCommand::Up, Topology::Cluster);
         let names = PORTS.into_iter().filter(move |&name| !(opens_http && name == "http-port"));
         names.filter_map(|name| Some((name, self.servers.port(name)?)))
     }
 
-    /// Returns the distance between the ports of two servers. It is 2 for `port 6379` with `tls-port 6380`.
+    /// Returns the smallest port increment between consecutive servers that avoids collisions. For example, this is 2
+    /// for `port 6379` with `tls-port 6380`.
     fn step(&self) -> u16 {
         let further = self.further_ports().filter(|(name, _)| is_listening(name)).map(|(_, port)| port);
         let firsts: Vec<u16> = further.chain(self.first_port).collect();

@@ -1,4 +1,4 @@
-//! `--cluster backup`: saves an RDB file of each master, and the nodes as `nodes.json`.
+//! `--cluster backup`: saves an RDB file from each master, and writes the cluster topology to `nodes.json`.
 
 use super::check;
 use super::console::{DisplayAddress, Style, flags_text, ranges_text};
@@ -56,7 +56,7 @@ fn save(session: &Session, cluster: &mut Cluster, dir: &Path, problems: usize) -
     })
 }
 
-/// Replaces a file only when its new content is complete.
+/// Writes a file atomically, so that an existing file is replaced only once the new content is complete.
 fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> Outcome) -> Outcome {
     use std::os::unix::fs::PermissionsExt;
     let failed = |error| Error::file("write", path, error);

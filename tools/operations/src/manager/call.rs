@@ -29,7 +29,7 @@ pub(super) fn run(session: &Session) -> Outcome {
     Ok(())
 }
 
-/// Appends a reply without quotes or numbers, one element per line.
+/// Appends a reply in raw format: one element per line, without quoting or numbering.
 fn write_raw(out: &mut Vec<u8>, reply: &Value) {
     match reply {
         Value::Error(text) => out.extend(text.iter().chain(b"\n")),

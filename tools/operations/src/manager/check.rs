@@ -1,4 +1,4 @@
-//! `--cluster check` and `info`, and the check with which most other subcommands begin.
+//! `--cluster check` and `info`. Most other subcommands also run this check first.
 
 use super::console::{Console, DisplayAddress};
 use super::session::{Failure, Outcome, Session, at, print_member};
@@ -65,7 +65,7 @@ pub(super) fn count_problems(
     Ok(problems)
 }
 
-/// Returns whether the nodes agree about the slots.
+/// Prints and returns whether all nodes agree on slot ownership.
 pub(super) fn agreement(console: Console, cluster: &Cluster, lists_nodes: bool) -> bool {
     console.step(format_args!("Performing Cluster Check (using node {})", at(cluster, 0)));
     if lists_nodes {
@@ -105,7 +105,7 @@ pub(super) fn open_slots(console: Console, cluster: &Cluster) -> usize {
     warnings
 }
 
-/// Returns the slots without an owner.
+/// Prints the result of the coverage check, and returns the slots that have no owner.
 pub(super) fn coverage(console: Console, cluster: &Cluster) -> Vec<u16> {
     console.step("Check slots coverage...");
     let uncovered = cluster.uncovered();
@@ -122,7 +122,7 @@ pub(super) fn is_owner(holder: &&SlotHolder) -> bool {
     holder.claims || holder.keys > 0
 }
 
-/// Returns the slots that several masters claim or have keys of.
+/// Returns the slots that more than one master claims or holds keys in.
 pub(super) fn shared_slots(
     console: Console,
     cluster: &mut Cluster,

@@ -24,7 +24,7 @@ pub(super) struct Console {
 }
 
 impl Console {
-    /// As in `redis-cli`, only `TERM` determines whether colors are used.
+    /// Creates a console. As in `redis-cli`, only `TERM` determines whether colors are used.
     pub(super) fn from_environment() -> Console {
         let has_colours = std::env::var("TERM").is_ok_and(|term| term.contains("xterm"));
         Console { has_colours, is_terminal: io::stdout().is_terminal() }
@@ -33,7 +33,7 @@ impl Console {
     /// Prints text without ending the line.
     pub(super) fn write(self, text: impl AsRef<[u8]>) {
         let mut stdout = io::stdout();
-        // A closed output must not interrupt a change of the cluster.
+        // Ignore write errors: a closed stdout must not abort a cluster change halfway.
         let _ = stdout.write_all(text.as_ref()).and_then(|()| stdout.flush());
     }
 
@@ -66,7 +66,7 @@ impl Console {
         self.write_styled(Style::Error, format_args!("{text}\n"));
     }
 
-    /// Prints an error, and returns the failure of the command.
+    /// Prints an error, and returns a `Failure` that marks it as already reported.
     pub(super) fn fail(self, text: impl Display) -> Failure {
         self.error(text);
         Failure::Printed
@@ -112,7 +112,7 @@ impl Console {
     pub(super) fn notice(self, event: &Event<'_>) {
         match event {
             Event::Begins { .. } | Event::SlotMoved { .. } | Event::KeysMoved(_) => {}
-            // `redis-cli` has no such lines, so they stay out of the output that scripts parse.
+            // Print notices to stderr: `redis-cli` has no such lines, and scripts parse stdout.
             Event::Notice(text) => print_error!("*** {text}"),
             Event::KeysExist { compares } => {
                 self.warn("\n*** Target key exists");

@@ -17,7 +17,7 @@ use survey::{Error, Interrupt, prompt};
 
 /// How long to wait for all nodes to agree and accept commands. A timeout is not an error.
 const READY_TIMEOUT_MS: u64 = 10_000;
-/// The interval of the hint that a bus port may be closed.
+/// How often to warn that a bus port may be blocked, while waiting for nodes to join.
 const HINT_SECONDS: u64 = 20;
 
 pub(super) fn run(session: &Session) -> Outcome {
@@ -124,7 +124,7 @@ fn form(console: Console, cluster: &mut Cluster, plan: &Plan, approval: &Approva
     joined
 }
 
-/// Prints a dot, and from time to time the nodes to which others have no link.
+/// Prints a progress dot. Every `HINT_SECONDS`, also lists the bus ports that some nodes cannot reach.
 pub(super) fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
     console.write(".");
     let mut unreachable: BTreeMap<(&str, u16), Vec<DisplayAddress<'_>>> = BTreeMap::new();
@@ -169,7 +169,7 @@ pub(super) fn wait_ready(cluster: &mut Cluster) -> Result<(), Error> {
     };
     let ready =
         wait_for("the cluster", READY_TIMEOUT_MS, &Interrupt::default(), || match is_ready(cluster) {
-            // A new replica refuses CLUSTER commands while it loads the dataset.
+            // Retry after an error reply: a new replica rejects CLUSTER commands while it loads the dataset.
             Err(error) if error.is_reply() => Ok(None),
             other => Ok(other?.then_some(())),
         });

@@ -14,7 +14,7 @@ use common::print_line;
 use std::collections::BTreeMap;
 use survey::{Error, Interrupt, prompt};
 
-/// The time to wait for all nodes to hear of the repairs, so that a check that follows succeeds.
+/// How long to wait for repairs to propagate to all nodes, so that a subsequent `--cluster check` succeeds.
 const GOSSIP_TIMEOUT_MS: u64 = 10_000;
 
 pub(super) fn run(session: &Session) -> Outcome {
@@ -82,7 +82,8 @@ fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u
     )?;
     for member in &mut cluster.members {
         match member.refresh() {
-            // A master that has lost its last slot can be loading the dataset of its new master.
+            // A master that lost its last slot becomes a replica, and replies with errors while it loads its new
+            // master's dataset. Stop treating it as a master.
             Err(error) if error.is_reply() => member.node.flags.retain(|flag| flag != "master"),
             other => other?,
         }

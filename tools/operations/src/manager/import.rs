@@ -45,7 +45,7 @@ fn connect(session: &Session, address: &Address) -> Result<Client, Failure> {
     let greet = |auth: &Auth| {
         let mut client = Client::connect(address, auth)?;
         client.connection().call(&["PING"])?;
-        // A MIGRATE has its own timeout.
+        // Disable the socket timeout, because MIGRATE enforces its own.
         client.connection().socket().set_timeout(None).map_err(ClientError::Lost)?;
         Ok(client)
     };

@@ -60,7 +60,8 @@ fn choose_master(session: &Session, cluster: &Cluster) -> Result<usize, Failure>
         return master
             .ok_or_else(|| session.console.fail(format_args!("[ERR] No such master ID {}", printable(id))));
     }
-    // Include masters without slots, because a new master is about to receive some.
+    // Pick the master with the fewest replicas. Include masters without slots, which may be new and about to receive
+    // some.
     let master = cluster
         .masters()
         .into_iter()
@@ -99,7 +100,7 @@ fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval
     })
 }
 
-/// Removes a node without slots, even one that does not answer.
+/// Removes a node that owns no slots, even if it is unreachable.
 pub(super) fn delete(session: &Session) -> Outcome {
     let console = session.console;
     let interrupt = &Interrupt::default();

@@ -1,4 +1,4 @@
-//! The options `--cluster-*`, in the spellings of Redis and Valkey.
+//! Parses the `--cluster-*` options, accepting both the Redis and Valkey spellings.
 
 use super::session::Failure;
 use crate::keys::{KeyOptions, OnConflict};
@@ -14,7 +14,7 @@ pub(super) struct Options {
     pub fix_with_unreachable_masters: bool,
     pub from: Option<String>,
     pub to: Option<String>,
-    /// 0 means that the user is asked.
+    /// The number of slots to move, or 0 to prompt for it.
     pub slots: usize,
     pub keys: KeyOptions,
     pub weights: Vec<String>,

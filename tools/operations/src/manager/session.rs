@@ -1,4 +1,4 @@
-//! What all subcommands need: their arguments, and connections to nodes.
+//! The context shared by all subcommands: their arguments, and helpers for connecting to nodes.
 
 use super::console::{Console, DisplayAddress, describe};
 use super::options::Options;
@@ -9,13 +9,13 @@ use common::print_line;
 use std::time::Duration;
 use survey::Error;
 
-/// The time for a node to accept a connection or to reply, unless the user has set one.
+/// The default connect and reply timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) enum Failure {
-    /// The reason has been printed.
+    /// The error has already been printed.
     Printed,
-    /// A text for stderr.
+    /// A message to print to stderr.
     Usage(String),
     Error(Error),
 }
@@ -65,7 +65,7 @@ impl Session {
         parse_address(&self.arg(at)).ok_or_else(invalid_address)
     }
 
-    /// Returns the address in the arguments `host:port` or `host port`.
+    /// Parses the seed address, given either as `host:port` or as the two arguments `host port`.
     pub(super) fn seed(&self) -> Result<Address, Failure> {
         if self.args.len() == 1 {
             return self.address(0);

@@ -15,7 +15,7 @@ use common::print_line;
 use protocol::SLOT_COUNT;
 use survey::{Error, Interrupt, prompt};
 
-/// The time to wait for all nodes to hear of the new owners, so that the next subcommand finds that they agree.
+/// How long to wait for all nodes to learn the new slot owners, so that the next subcommand sees a consistent cluster.
 const GOSSIP_TIMEOUT_MS: u64 = 5000;
 
 pub(super) fn reshard(session: &Session) -> Outcome {
@@ -55,7 +55,7 @@ pub(super) fn reshard(session: &Session) -> Outcome {
     let goals: Vec<SlotAssignment> =
         plan.iter().map(|transfer| SlotAssignment::of(cluster, &members, transfer)).collect();
     with_mover(session, cluster, print_move, |cluster, mover| {
-        // One goal after the other, so that the lines have the order of the plan.
+        // Run the transfers one at a time, so that the output follows the order of the plan.
         let reached = goals.chunks(1).try_for_each(|goal| job::reach(cluster, goal, mover));
         reached.map_err(|error| move_failed(console, "clusterManagerMoveSlot failed", error))
     })
@@ -106,7 +106,7 @@ fn master(console: Console, cluster: &Cluster, id: &str) -> Result<usize, Failur
     })
 }
 
-/// Returns the masters of `--cluster-from`, or asks for them.
+/// Returns the source masters listed in `--cluster-from`, or prompts for them.
 fn sources(session: &Session, cluster: &Cluster, target: usize) -> Result<Vec<usize>, Failure> {
     let console = session.console;
     let mut given = session.options.from.as_ref().map(|list| list.split_terminator(','));
@@ -188,7 +188,7 @@ pub(super) fn rebalance(session: &Session) -> Outcome {
     run_steps(session, cluster, &steps)
 }
 
-/// Prints the heading of each goal, and a `#` for each of its slots.
+/// Runs or simulates each step, printing its heading followed by one `#` per slot.
 fn run_steps(session: &Session, cluster: &mut Cluster, steps: &[(String, SlotAssignment)]) -> Outcome {
     let console = session.console;
     if session.options.simulate {

@@ -1,15 +1,17 @@
-//! Plans the transfers after which the masters have equal shares of a load, such as keys or CPU time.
+//! Plans slot transfers that balance a load, such as key count or CPU time, across the masters.
 //!
-//! A slot is *large* if its load exceeds the tolerance of an average master. The plan has three steps:
+//! A master's *share* is its part of the total load, in proportion to its weight. Its *limit* is its share plus the
+//! tolerance. A slot is *large* if its load exceeds the average share multiplied by the tolerance. The plan has three
+//! steps:
 //!
 //! 1. A large slot stays if it fits into the share of its master, or if no other master has more room for it.
 //! 2. Slots move from the master with the largest surplus to the one with the largest deficit, until all are within the
 //!    tolerance: first large slots individually, then the shortest run of small ones. A run adds only one range to
 //!    CLUSTER SLOTS.
-//! 3. Masters with the weight 0 give away the rest.
+//! 3. Masters with weight 0 give away their remaining slots.
 //!
-//! No slot moves twice. Every master with a nonzero weight keeps at least one of its slots, or it could become a
-//! replica.
+//! No slot moves twice. Every master with a nonzero weight keeps at least one of its slots, because losing them all
+//! could turn it into a replica.
 
 use super::transfers::Transfer;
 use std::cmp::Reverse;
@@ -18,13 +20,13 @@ use std::collections::BTreeMap;
 #[derive(PartialEq, Eq, Debug)]
 pub struct Plan {
     pub transfers: Vec<Transfer>,
-    /// The slots that exceed the share of their master on their own, each with that master after the transfers.
+    /// The slots whose load alone exceeds their master's limit, each paired with its master after the transfers.
     pub too_heavy: Vec<(u16, usize)>,
-    /// After the transfers, no master exceeds its share by more than the tolerance.
+    /// Whether every master is within its limit after the transfers.
     pub is_even: bool,
 }
 
-/// Returns the load of some slots.
+/// Returns the total load of `slots`.
 pub fn sum(slots: &[u16], loads: &[u64]) -> u64 {
     slots.iter().map(|&slot| loads[usize::from(slot)]).fold(0, u64::saturating_add)
 }
@@ -32,7 +34,7 @@ pub fn sum(slots: &[u16], loads: &[u64]) -> u64 {
 /// Plans transfers that balance the load. `masters` has each master's slots in ascending order, and `loads` has each
 /// slot's load. `tolerance` is the fraction by which a master may deviate from its share.
 ///
-/// Requires: no weight is negative, and one is positive.
+/// Requires: no weight is negative, and at least one is positive.
 pub fn even_out(masters: &[Vec<u16>], loads: &[u64], weights: &[f32], tolerance: f64) -> Plan {
     let mut planner = Planner::new(masters, loads, weights, tolerance);
     let large_loads = planner.place_large_slots();
@@ -54,7 +56,7 @@ struct Planner<'a> {
     masters: Vec<Master>,
     loads: &'a [u64],
     tolerance: f64,
-    /// A slot with a greater load is large.
+    /// The load above which a slot counts as large.
     small_load_max: f64,
     /// The slots moved so far, keyed by source and target.
     moved: BTreeMap<(usize, usize), Vec<u16>>,
@@ -103,6 +105,8 @@ impl<'a> Planner<'a> {
         slots.len().saturating_sub(usize::from(*weight > 0.0))
     }
 
+    /// Records a move of `slots` from `source` to `target`.
+    ///
     /// Requires: the slots are in ascending order.
     fn give(&mut self, source: usize, target: usize, slots: &[u16]) {
         let load = sum(slots, self.loads) as f64;
@@ -112,7 +116,7 @@ impl<'a> Planner<'a> {
         self.moved.entry((source, target)).or_default().extend(slots);
     }
 
-    /// Places the large slots, beginning with the largest. Returns their load on each master.
+    /// Places the large slots, largest first. Returns each master's total load from large slots.
     fn place_large_slots(&mut self) -> Vec<f64> {
         let owned = self
             .masters
@@ -158,8 +162,8 @@ impl<'a> Planner<'a> {
         roomiest.or(better).filter(|_| self.spare(owner) > 0).unwrap_or(owner)
     }
 
-    /// Returns the load that each master should get. It is its share, unless large slots exceed the shares of some
-    /// masters, which leaves less for the others.
+    /// Returns each master's goal load. This normally equals its share, but if large slots push some masters above
+    /// their shares, the goals of the remaining masters shrink accordingly.
     fn goals(&self, large_loads: &[f64]) -> Vec<f64> {
         let mut load: f64 = self.masters.iter().map(|master| master.load).sum();
         let mut weight: f64 = self.masters.iter().map(|master| master.weight).sum();
@@ -182,7 +186,7 @@ impl<'a> Planner<'a> {
             let is_near =
                 |master: usize| surplus(master).abs() <= self.masters[master].share * self.tolerance;
             let by_surplus = |a: &usize, b: &usize| surplus(*a).total_cmp(&surplus(*b));
-            // Between two masters that are near their goals, nothing moves.
+            // Never move slots between two masters that are both within tolerance of their goals.
             let Some(target) = self.takers().min_by(by_surplus) else { return };
             let candidates = sources.iter().copied().filter(|&source| !is_near(source) || !is_near(target));
             let Some(source) = candidates.max_by(by_surplus).filter(|&source| surplus(source) > 0.0) else {
@@ -197,7 +201,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns a large slot or a run of small ones, whose move brings the two masters nearer to their goals.
+    /// Chooses the slots to move to bring the source and target closer to their goals: either one large slot or a run
+    /// of small ones.
     fn choose(&self, source: usize, surplus: f64, deficit: f64) -> Vec<u16> {
         let amount = surplus.min(deficit);
         let spare = self.spare(source);
@@ -220,7 +225,7 @@ impl<'a> Planner<'a> {
         run.to_vec()
     }
 
-    /// Returns the fewest consecutive slots that have at least this load.
+    /// Returns the shortest run within `slots` whose total load is at least `amount`.
     fn shortest_run<'s>(&self, slots: &'s [u16], amount: f64) -> &'s [u16] {
         let mut best = if amount > 0.0 { slots } else { &[] };
         let mut first = 0;

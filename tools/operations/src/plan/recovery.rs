@@ -1,4 +1,4 @@
-//! Which masters are lost, and which of their replicas has the newest data.
+//! Determines which masters are lost, and which of their replicas has the newest data.
 
 use client::topology::{Node, View};
 use client::{Address, Info};
@@ -7,8 +7,8 @@ use protocol::lineage::{Lineage, Relation, Term};
 use std::cmp::Reverse;
 use survey::machines::is_majority;
 
-/// Returns the masters that own slots, in the order of their slots. If the views differ, the greatest configuration
-/// epoch decides, as it does in the cluster.
+/// Returns the masters that own slots, ordered by their first slot. Where the views disagree, the highest config epoch
+/// wins, as it does in the cluster.
 pub fn owners<'a>(views: impl IntoIterator<Item = &'a View>) -> Vec<&'a Node> {
     let mut by_slot: Vec<Option<&Node>> = vec![None; SLOT_COUNT];
     for node in views.into_iter().flat_map(|view| &view.nodes) {
@@ -73,7 +73,7 @@ impl Link {
     }
 }
 
-/// What a replica knows about the in-sync set of its shard.
+/// A replica's view of its shard's in-sync set: the replicas that take part in synchronous replication.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InSyncSetView {
     /// Whether the replica is in the set and has not lost data in a restart.
@@ -90,7 +90,7 @@ pub struct Candidate {
     pub keys: u64,
     pub offset: u64,
     pub link: Link,
-    /// `None` if the shard is asynchronous.
+    /// The replica's view of the in-sync set, or `None` if the shard replicates asynchronously.
     pub set: Option<InSyncSetView>,
     lineage: Lineage,
     may_fail_over: bool,
@@ -123,7 +123,8 @@ impl Candidate {
         self.keys == 0 && self.offset <= 1 && (self.link == Link::NeverUp || master_offset > 1)
     }
 
-    /// Whether this replica is in the in-sync set. A replica with newer data may know that this one has been dropped.
+    /// Whether this replica is in the in-sync set. Its own claim is overruled if a replica with newer data reports a
+    /// set that excludes it.
     pub fn is_member(&self, all: &[Candidate]) -> bool {
         let has_seen_drop = |other: &Candidate| {
             other.is_ahead_of(self) && other.set.as_ref().is_some_and(|set| !set.ids.contains(&self.id))
@@ -154,8 +155,8 @@ impl Candidate {
     }
 }
 
-/// Returns the replica to promote: a member of the in-sync set if there is one, and among those the one with the newest
-/// data. Returns `None` if none has data of the shard.
+/// Returns the replica to promote, preferring members of the in-sync set and then the newest data. Returns `None` if no
+/// replica has any of the shard's data.
 pub fn best(all: &[Candidate], master_offset: u64) -> Option<&Candidate> {
     let with_data = all.iter().filter(|candidate| !candidate.is_blank(master_offset));
     with_data.reduce(|best, other| if other.is_better_than(best, all) { other } else { best })

@@ -1,4 +1,5 @@
-//! Plans the repair of a slot that is open, has no owner or several, or has keys on a master that does not own it.
+//! Plans the repair of a slot that is open (migrating or importing), does not have exactly one owner, or has keys on a
+//! master that does not own it.
 //!
 //! If only one master claims a slot, it is the owner no matter how few keys it has: clients use it, and it would delete
 //! its keys if another master took the slot.
@@ -9,7 +10,7 @@ use std::cmp::Reverse;
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct SlotHolder {
     pub node: usize,
-    /// The master says that it owns the slot.
+    /// Whether the master claims to own the slot.
     pub claims: bool,
     pub keys: u64,
     pub state: State,
@@ -38,19 +39,19 @@ impl SlotHolder {
     }
 }
 
-/// The steps of a repair, in the order of the fields.
+/// A plan for repairing a slot. The steps run in field order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub struct Repair {
     /// The masters that give up their claim.
     pub disown: Vec<usize>,
     pub owner: usize,
-    /// The owner must take the slot with a new config epoch.
+    /// Whether the owner must claim the slot with a new config epoch.
     pub is_new_owner: bool,
     /// The target of a migration to complete. It owns the slot afterward.
     pub finish_to: Option<usize>,
     /// The masters whose keys move to the owner.
     pub gather_from: Vec<usize>,
-    /// The other masters on which the slot is open.
+    /// The remaining masters whose migrating or importing state must be cleared.
     pub close_on: Vec<usize>,
 }
 
@@ -62,7 +63,7 @@ impl Repair {
 
 /// Plans the repair of a slot. Returns `None` if there are no holders.
 pub fn repair(holders: &[SlotHolder]) -> Option<Repair> {
-    // Of equal holders, `min_by_key` returns the first.
+    // Use `min_by_key` with `Reverse` rather than `max_by_key`, so that the first holder wins a tie.
     let owner = holders.iter().min_by_key(|holder| {
         Reverse((holder.claims, holder.keys, !holder.is_migrating(), holder.state == State::Importing))
     })?;

@@ -25,7 +25,7 @@ pub enum Membership {
     New,
 }
 
-/// A step for the node that is added or removed.
+/// One step in adding or removing a node.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Step {
     /// Copy the other nodes' users and directives to the node. Later steps are planned with these directives.
@@ -47,7 +47,7 @@ pub enum Step {
     },
     /// Reassign the node's replicas, and make the node and the cluster forget each other.
     Leave,
-    /// Tell the user of a consequence.
+    /// Show the user a note or warning.
     Note(String),
 }
 
@@ -74,7 +74,7 @@ impl ResizePlanner {
         masters.iter().map(|&master| self.node(master).each_slot().collect()).collect()
     }
 
-    /// Returns the masters that refuse writes until they get another replica, first those with slots.
+    /// Returns the masters that reject writes because they have too few replicas. Masters with slots come first.
     pub fn masters_in_need(&self, except_id: &str) -> Vec<usize> {
         let mut masters = self.masters();
         masters.retain(|&master| self.node(master).id != except_id && self.0[master].lacks_replicas);
@@ -82,8 +82,8 @@ impl ResizePlanner {
         masters
     }
 
-    /// Plans adding a master. `receiver` gets a share of the slots: it is the new node, or its promoted replica if it
-    /// has failed over since an interrupted run.
+    /// Plans adding a master. `receiver` is the master that gets a share of the slots. This is normally the new node,
+    /// but may be its promoted replica when resuming an interrupted run after a failover.
     pub fn add_master(&self, receiver: Option<usize>) -> Vec<Step> {
         let share = receiver.map(|master| match self.0[master].lacks_replicas {
             false => self.share_for(master),
@@ -96,7 +96,8 @@ impl ResizePlanner {
         self.joining(None).chain(share).collect()
     }
 
-    /// Returns the steps for joining. A node added by an earlier run already has the cluster's settings.
+    /// Returns the steps for joining the cluster. Skips `Align` for a node added by an earlier run, which already has
+    /// the cluster's settings.
     fn joining(&self, master: Option<usize>) -> impl Iterator<Item = Step> {
         let is_new = self.0.iter().any(|node| node.standing == Membership::New);
         is_new.then_some(Step::Align).into_iter().chain([Step::Join { master }])
@@ -116,7 +117,7 @@ impl ResizePlanner {
         steps
     }
 
-    /// Whether a master without slots needs replicas to accept writes, and has enough with `new`.
+    /// Whether `master` owns no slots, requires replicas to accept writes, and will have enough once `new` is added.
     fn completes_shard(&self, master: usize, new: usize) -> bool {
         let others =
             self.replicas_of(master).filter(|&at| at != new && self.0[at].standing == Membership::Member);
@@ -140,7 +141,8 @@ impl ResizePlanner {
         };
         let mut slots = self.slots_of(&masters);
         let owners = Vec::from_iter((0..masters.len()).filter(|&at| at != old && !slots[at].is_empty()));
-        // A master with too few replicas takes no slots, and may be waiting for this node as its replica.
+        // Avoid giving slots to a master with too few replicas. It cannot accept them, and the node being removed may
+        // be meant to become its replica.
         let is_able =
             |at: usize| self.replicas_of(masters[at]).count() >= self.0[masters[at]].needed_replicas;
         if owners.iter().any(|&at| is_able(at)) {

@@ -13,8 +13,8 @@ pub struct Transfer {
     pub slots: Vec<u16>,
 }
 
-/// Plans `redis-cli --cluster reshard`: each source gives a part of `count` that corresponds to its size. The largest
-/// part is rounded up and the others down, so the sum can be slightly less than `count`.
+/// Plans `redis-cli --cluster reshard`: each source contributes to `count` in proportion to its slot count. The largest
+/// contribution is rounded up and the rest down, so the total can be slightly less than `count`.
 pub fn reshard(masters: &[Vec<u16>], sources: &[usize], target: usize, count: usize) -> Vec<Transfer> {
     let total: usize = sources.iter().map(|&source| masters[source].len()).sum();
     let mut sources = sources.to_vec();
@@ -36,7 +36,7 @@ pub fn reshard(masters: &[Vec<u16>], sources: &[usize], target: usize, count: us
 
 /// Returns each master's share of all slots, rounded down.
 ///
-/// Requires: no weight is negative, and one is positive.
+/// Requires: no weight is negative, and at least one is positive.
 pub fn whole_shares(weights: &[f32]) -> Vec<usize> {
     let per_weight = SLOT_COUNT as f32 / weights.iter().sum::<f32>();
     let mut left = SLOT_COUNT;
@@ -48,7 +48,7 @@ pub fn whole_shares(weights: &[f32]) -> Vec<usize> {
     weights.iter().map(take).collect()
 }
 
-/// Whether the share of a master differs from its number of slots by more than `percent` of that number.
+/// Whether rebalancing would change any master's slot count by more than `percent` percent.
 pub fn exceeds_threshold(masters: &[Vec<u16>], weights: &[f32], percent: f32) -> bool {
     masters.iter().zip(whole_shares(weights)).any(|(slots, share)| match slots.len() {
         0 => share > 1,
@@ -56,8 +56,8 @@ pub fn exceeds_threshold(masters: &[Vec<u16>], weights: &[f32], percent: f32) ->
     })
 }
 
-/// Returns how many slots each master gets from `redis-cli --cluster rebalance`. What remains after rounding goes to
-/// the masters that give no slots away, unless their weight is 0.
+/// Returns each master's slot count after `redis-cli --cluster rebalance`. Slots left over from rounding go to masters
+/// that have a nonzero weight and are not giving slots away.
 pub fn shares_like_redis_cli(masters: &[Vec<u16>], weights: &[f32]) -> Vec<usize> {
     let shares = whole_shares(weights);
     let weighted = (0..masters.len()).filter(|&i| weights[i] > 0.0);
@@ -66,8 +66,8 @@ pub fn shares_like_redis_cli(masters: &[Vec<u16>], weights: &[f32]) -> Vec<usize
     add_remainder(shares, if receivers.is_empty() { &givers } else { &receivers })
 }
 
-/// Returns how many slots each master gets, within one slot of its exact share. What remains after rounding stays
-/// where it is, if possible.
+/// Returns each master's target slot count, within one slot of its exact share. Slots left over from rounding stay with
+/// their current owners where possible.
 pub fn even_shares(masters: &[Vec<u16>], weights: &[f32]) -> Vec<usize> {
     let shares = whole_shares(weights);
     let mut takers: Vec<usize> = (0..masters.len()).filter(|&i| weights[i] > 0.0).collect();
@@ -81,7 +81,8 @@ fn add_remainder(mut shares: Vec<usize>, takers: &[usize]) -> Vec<usize> {
     shares
 }
 
-/// Returns how many slots each master has after the largest ones have given `new` an equal share.
+/// Returns each master's slot count after `new` has received an equal share, taken from the masters with the most
+/// slots.
 pub fn shares_with(masters: &[Vec<u16>], new: usize) -> Vec<usize> {
     let mut shares: Vec<usize> = masters.iter().map(Vec::len).collect();
     let owners = (0..shares.len()).filter(|&i| i == new || shares[i] > 0).count();
@@ -103,15 +104,15 @@ pub fn shares_without(masters: &[Vec<u16>], old: usize) -> Option<Vec<usize>> {
     fill(shares, count, Some(old))
 }
 
-/// Divides slots without an owner among the smallest masters. Returns the new slots of each master.
+/// Distributes unowned `slots` among the masters with the fewest slots. Returns the slots that each master gains.
 pub fn spread(masters: &[Vec<u16>], slots: &[u16]) -> Vec<Vec<u16>> {
     let shares = fill(masters.iter().map(Vec::len).collect(), slots.len(), None).unwrap_or_default();
     let mut slots = slots.iter().copied();
     masters.iter().zip(shares).map(|(own, share)| slots.by_ref().take(share - own.len()).collect()).collect()
 }
 
-/// Adds `count` to the smallest shares. Masters without slots get some only if all are without slots: they may be about
-/// to become replicas, or to leave.
+/// Distributes `count` slots, always adding to the smallest share. Empty masters are skipped unless all masters are
+/// empty, because they may be about to become replicas or leave the cluster.
 fn fill(mut shares: Vec<usize>, count: usize, except: Option<usize>) -> Option<Vec<usize>> {
     let others = (0..shares.len()).filter(|&i| Some(i) != except);
     let (owners, empty): (Vec<usize>, Vec<usize>) = others.partition(|&i| shares[i] > 0);
@@ -131,8 +132,8 @@ pub fn surpluses(masters: &[Vec<u16>], shares: &[usize]) -> Vec<(usize, isize)> 
     surpluses
 }
 
-/// Plans the transfers after which each master has its share. Masters give away their lowest slots, and the largest
-/// surplus goes to the largest deficit.
+/// Plans the transfers that bring each master to its slot count in `shares`. Masters give away their lowest-numbered
+/// slots, and the largest surplus fills the largest deficit.
 pub fn reach(masters: &[Vec<u16>], shares: &[usize]) -> Vec<Transfer> {
     let surpluses = surpluses(masters, shares);
     let mut offered = surpluses.iter().rev().flat_map(|&(source, surplus)| {

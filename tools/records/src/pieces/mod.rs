@@ -1,7 +1,8 @@
-//! Reads a value with many small commands, for a node that has no room for its DUMP payload.
+//! Reads a value with many small commands when the node lacks the free memory for its DUMP payload.
 //!
-//! Other clients can write between the commands, so the value is read repeatedly until two consecutive reads match.
-//! A pass over a changing value still measures its payload, which is often much smaller than its memory usage.
+//! Other clients can write between the commands, so the whole value is read repeatedly until two consecutive passes
+//! match. Even if the value keeps changing, a pass reveals its payload size. That is often much smaller than its memory
+//! usage, so DUMP may be usable after all.
 
 mod stream;
 
@@ -27,11 +28,11 @@ const PASSES_MAX: usize = 3;
 /// The maximum number of elements per request. Their sizes are not known in advance, so this bounds the reply if they
 /// are larger than expected.
 const PIECE_ELEMENTS_MAX: u64 = 128;
-/// The limit while the unread rest is large enough to hide a run of much larger elements.
+/// The per-request element limit when the unread bytes could include a run of much larger elements.
 const REDUCED_ELEMENTS_MAX: u64 = 16;
-/// The limit while the size of the unread rest shows that much larger elements will follow.
+/// The per-request element limit when the unread elements are, on average, much larger than those just read.
 const CAUTIOUS_ELEMENTS_MAX: u64 = 4;
-/// The most memory that a hash table or skip list needs for an element, apart from its content.
+/// The maximum per-element overhead of a hash table or skip list.
 const TABLE_ENTRY_BYTES: u64 = 128;
 /// The approximate size of the RESP header of one element.
 const HEADER_BYTES: u64 = 10;
@@ -62,7 +63,7 @@ impl fmt::Display for PieceError {
 
 type Result<T> = std::result::Result<T, PieceError>;
 
-/// Returns the dialect that the values of a server probably have.
+/// Infers from a server's version which RDB dialect (format variant) its DUMP payloads probably use.
 pub fn dialect_of(info: &Info) -> Dialect {
     let versions = [(Fork::Valkey, "valkey_version"), (Fork::Redis, "redis_version")];
     let found =
@@ -127,10 +128,10 @@ pub(crate) struct PieceReader<'r> {
     pub client: &'r mut Client,
     pub monitor: &'r mut InfoMonitor,
     pub key: &'r [u8],
-    /// The key's memory usage. If the node does not report it, this is 0 until the value has been read once.
+    /// The key's memory usage in bytes. If the node does not report it, this is 0 until the value has been read once.
     /// If [`PieceReader::read`] fails, this is the best estimate of the size of the DUMP payload.
     pub size: u64,
-    /// The current pass has noticed a concurrent write.
+    /// Whether the current pass has detected a concurrent write.
     pub has_changed: bool,
     /// How far the node's clock is ahead of the local one.
     pub clock_offset_ms: i64,
@@ -138,7 +139,7 @@ pub(crate) struct PieceReader<'r> {
 }
 
 impl PieceReader<'_> {
-    /// Returns a payload like that of DUMP, or `None` if the key does not exist.
+    /// Reads the value and encodes it as a DUMP payload. Returns `None` if the key does not exist.
     pub(crate) fn read(&mut self) -> Result<Option<Vec<u8>>> {
         let mut previous = None;
         for pass in 1..=PASSES_MAX {
@@ -149,7 +150,7 @@ impl PieceReader<'_> {
                 Err(PieceError::Changed) => continue,
                 Err(error) => return Err(error),
             };
-            // A collection is empty if it was deleted during the pass.
+            // Retry if the collection is empty, which means that it was deleted during this pass.
             let Some(summary) = digest::of_object(&object) else { continue };
             if !self.has_changed && previous.as_ref() == Some(&summary) {
                 return Ok(Some(self.payload(&object, true)));
@@ -203,7 +204,7 @@ impl PieceReader<'_> {
         })
     }
 
-    /// Reads `count` bytes or elements from the index `start` on.
+    /// Reads `count` bytes or elements, starting at index `start`.
     fn range(&mut self, command: &'static str, start: usize, count: u64, options: &[&[u8]]) -> Result<Value> {
         let [first, last] = [start as u64, start as u64 + count - 1].map(|index| index.to_string());
         self.call(command, &[&[first.as_bytes(), last.as_bytes()], options].concat())
@@ -286,7 +287,8 @@ impl PieceReader<'_> {
         })
     }
 
-    /// Reads a hash or set, each element of which has `N` items in a reply.
+    /// Reads a hash or set with HSCAN or SSCAN. `N` is the number of reply items per element: 2 for a hash, 1 for a
+    /// set.
     fn scan<T: ExpiringFields, const N: usize>(
         &mut self,
         commands: &ScanCommands,

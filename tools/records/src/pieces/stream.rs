@@ -29,7 +29,7 @@ impl PieceReader<'_> {
     pub(super) fn stream(&mut self) -> Result<StreamValue> {
         let mut stream = self.stream_entries()?;
         let info = self.call("XINFO STREAM", &[])?;
-        // Only DUMP returns the records of idempotent producers.
+        // Give up if the stream tracks idempotent producers, because only DUMP returns their records.
         if optional_number(&info, "pids-tracked") > Some(0) {
             return Err(PieceError::Indivisible);
         }
@@ -91,7 +91,8 @@ impl PieceReader<'_> {
                 self.call("XPENDING", &[name, start.to_string().as_bytes(), b"+", count.as_bytes()])?;
             for pending in reply.items() {
                 let [id, owner, idle_ms, deliveries] = pending.items() else { return Err(invalid_reply()) };
-                // An entry that XNACK has released has no idle time. Only DUMP returns the order of such entries.
+                // Give up if an entry has no idle time. XNACK has released it, and only DUMP preserves the order of
+                // released entries.
                 let idle_ms = number(idle_ms).map_err(|_| PieceError::Indivisible)?;
                 let owner = consumer_ids.get(bytes(owner)?).ok_or(PieceError::Changed)?;
                 let id = stream_id(id)?;
@@ -103,7 +104,7 @@ impl PieceReader<'_> {
         loader.finish().map_err(changed)
     }
 
-    /// Converts an idle time to a Unix time by the node's clock.
+    /// Converts an idle time to a Unix timestamp in milliseconds on the node's clock.
     fn time_before(&self, idle_ms: u64) -> i64 {
         (unix_ms() + self.clock_offset_ms).saturating_sub_unsigned(idle_ms)
     }

@@ -13,20 +13,20 @@ use std::sync::Arc;
 
 #[derive(Default)]
 pub(super) struct Cluster {
-    /// The view that is shown.
+    /// The view from which the layout is built.
     chosen: Option<Arc<ClusterView>>,
     /// Each master's last known shard, by node ID. A replaced master stays in its shard until it becomes a replica.
     former_shards: HashMap<String, FormerShard>,
 }
 
-/// The shard of a master, when it last had slots.
+/// The shard that a master belonged to when it last owned slots.
 struct FormerShard {
     slot: u16,
     replicas: Vec<String>,
 }
 
 impl Cluster {
-    /// Returns `None` if no node has ever sent its view.
+    /// Returns the current layout, or `None` if no node has ever reported its view of the cluster.
     pub(super) fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets) -> Option<Layout> {
         if scope == Scope::Live || self.chosen.is_none() {
             self.choose(targets);
@@ -44,8 +44,8 @@ impl Cluster {
                 .for_each(|member| member.is_linked = false);
         }
         layout.is_changing = is_changing(&layout, &chosen, targets);
-        // Keep former masters' shards until the cluster is stable, because a lagging view can show one as a master
-        // again.
+        // Keep former masters' shards until the cluster is stable, because a stale view can still show a demoted node
+        // as a master.
         if !layout.is_changing {
             self.former_shards.retain(|id, _| chosen.view.by_id(id).is_some_and(Node::is_master));
         }
@@ -130,7 +130,7 @@ impl Cluster {
     /// Returns the node that heads `node`'s shard, normally its master. `agreeing` holds the IDs of the nodes whose own
     /// view matches `view`.
     fn head_of<'a>(&self, node: &'a Node, view: &'a View, agreeing: &HashSet<&str>) -> &'a Node {
-        // For a moment, a replica can follow a node that has become a replica itself.
+        // Follow the chain of masters, because a replica can briefly replicate from a node that was just demoted.
         let head =
             std::iter::successors(Some(node), |node| view.master_of(node)).take(4).last().unwrap_or(node);
         if head.master.is_some() {
@@ -167,7 +167,7 @@ fn member(node: &Node, role: Role, seed: Option<&Address>, targets: &Targets) ->
     }
 }
 
-/// Whether nodes disagree, move slots, or have yet to notice that a node has gone or is back.
+/// Whether the nodes disagree, are migrating slots, or have yet to notice that a node failed or recovered.
 fn is_changing(layout: &Layout, chosen: &ClusterView, targets: &Targets) -> bool {
     let is_unsettled = |own: &ClusterView| {
         own.signature != chosen.signature

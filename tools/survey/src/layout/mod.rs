@@ -16,11 +16,12 @@ use std::sync::Arc;
 pub(crate) use crate::table::listed;
 use sentinel::SentinelGroup;
 
-/// The maximum number of nodes to query. Clients can announce replicas and Sentinels that do not exist.
+/// The maximum number of nodes to query. The limit is needed because clients can announce replicas and Sentinels that
+/// do not exist.
 const NODES_MAX: usize = 2000;
 
-/// The minimum CLUSTER NODES interval, multiplied by the node count. Both the reply size and the number of replies grow
-/// with the cluster.
+/// Multiplied by the node count to get the minimum interval between CLUSTER NODES calls. The interval scales because
+/// both the reply size and the number of replies grow with the cluster.
 const VIEW_PAUSE_PER_NODE_MS: u64 = 50;
 
 /// The minimum CLUSTER NODES interval while the cluster is stable.
@@ -37,7 +38,7 @@ pub struct Layout {
     pub sentinel_group: Option<SentinelGroup>,
     /// Why the layout is incomplete or outdated.
     pub doubt: Option<Problem>,
-    /// The views of the nodes of a cluster are likely to change soon.
+    /// Whether the nodes' CLUSTER NODES output is likely to change soon.
     is_changing: bool,
 }
 
@@ -65,14 +66,15 @@ impl Layout {
 pub struct Member {
     pub id: String,
     pub address: Address,
-    /// The address to query. For the seed, this can differ from its announced address.
+    /// The address to query. For the seed (the node where discovery starts), this can differ from its announced
+    /// address.
     pub target: Option<Address>,
     pub role: Role,
     /// Why replies from `target` cannot be attributed to this node.
     pub fault: Option<String>,
-    /// The cluster or the Sentinels regard the node as failed.
+    /// Whether the cluster or the Sentinels consider the node failed.
     pub has_failed: bool,
-    /// The cluster has a link to the node, and does not suspect it.
+    /// Whether CLUSTER NODES shows the node as connected and not suspected of failure.
     pub is_linked: bool,
     /// The master's report on a replica that is not queried directly.
     pub report: Option<ReplicaReport>,
@@ -113,7 +115,7 @@ impl Member {
                 .is_some_and(|target| target.last().is_none() && target.failure().is_some())
     }
 
-    /// Whether the parts of `request` are collected from this node.
+    /// Whether the optional details in `request` should be collected from this node.
     pub fn is_chosen(&self, request: &Request) -> bool {
         self.role != Role::Sentinel
             && self.fault.is_none()
@@ -122,7 +124,7 @@ impl Member {
     }
 }
 
-/// Remembers the deployment, so that it stays known while nodes do not answer.
+/// Discovery state that is kept between polls, so that the layout remains available while nodes are unreachable.
 #[derive(Default)]
 pub(crate) struct Discovery {
     cluster: cluster::Cluster,
@@ -146,7 +148,7 @@ impl Discovery {
             return Layout { kind, ..layout.unwrap_or_default() };
         }
         let is_partial = kind == Kind::Cluster && layout.is_none();
-        // Without CLUSTER NODES, at least the shard of the seed can be found.
+        // Fall back to INFO replication. Even in a cluster that refuses CLUSTER NODES, this finds the seed's shard.
         let mut layout = layout.unwrap_or_else(|| self.replication.update(seed, targets, now_ms));
         layout.kind = kind;
         if is_partial {

@@ -23,7 +23,8 @@ struct KnownNode {
 
 #[derive(Default)]
 pub(super) struct Replication {
-    /// Whether to show only the seed's replicas, without connecting to them.
+    /// If set, replicas are discovered only from the seed (the first node queried), and are shown without connecting to
+    /// them.
     pub distrusts_replicas: bool,
     nodes: BTreeMap<Address, KnownNode>,
     /// Maps each alias of a node to the address that is queried, and the run ID that both reported.
@@ -62,7 +63,7 @@ impl Replication {
         let mut shards: BTreeMap<Address, Shard<Member>> = BTreeMap::new();
         for address in self.nodes.keys() {
             let chain = std::iter::successors(Some(address.clone()), |node| self.parent(node, targets));
-            // Replicas can follow each other in a circle.
+            // Bound the walk, because replicas can form a cycle.
             let head =
                 chain.take(self.nodes.len()).last().filter(|head| self.parent(head, targets).is_none());
             let head = head.unwrap_or_else(|| address.clone());
@@ -110,7 +111,7 @@ impl Replication {
         }
     }
 
-    /// Returns the master of a node with this INFO.
+    /// Returns the address at which to query a node's master, given the node's `address` and `info`.
     fn master_of(&self, address: &Address, info: &Info) -> Option<Address> {
         let configured = Info::master(info)?;
         let known = self.nodes.get(address)?.master.as_ref().filter(|(then, _)| *then == configured);

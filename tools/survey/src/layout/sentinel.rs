@@ -10,22 +10,22 @@ use client::{Address, Info, printable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The maximum number of Sentinels to ask. Anybody who can publish on a master can announce Sentinels that do not
-/// exist.
+/// The maximum number of Sentinels to query. The limit is needed because any client that can publish on a master can
+/// announce Sentinels that do not exist.
 const SENTINELS_MAX: usize = 100;
 
-/// The answers of the Sentinels and servers that one Sentinel knows.
+/// The replies from one Sentinel, its peers and the servers that they monitor.
 pub struct SentinelGroup {
     /// The Sentinel whose reply is `first`: the one that the user specified, or another if that one is unreachable.
     pub seed: Address,
     pub first: SentinelAnswer,
-    /// All Sentinels that the first one or another one knows.
+    /// All other Sentinels, discovered through the seed or its peers.
     pub others: Vec<OtherSentinel>,
     pub servers: BTreeMap<Address, Result<Arc<Sample>, Error>>,
 }
 
 pub struct OtherSentinel {
-    /// The ID under which the others know it.
+    /// This Sentinel's ID, as reported by its peers.
     pub id: String,
     pub address: Address,
     pub answer: Result<SentinelAnswer, Error>,
@@ -46,7 +46,7 @@ impl SentinelGroup {
 
 #[derive(Default)]
 pub(crate) struct Sentinels {
-    /// The answers of the last poll in which a Sentinel has answered.
+    /// The replies from the most recent poll that reached at least one Sentinel.
     answers: Vec<(Address, SentinelAnswer)>,
 }
 
@@ -68,7 +68,7 @@ impl Sentinels {
             if scope == Scope::Live { &self.answers[..] } else { self.answers.get(..1).unwrap_or(&[]) };
         let shards = latest_views(believed).into_values().map(shard).collect();
         let mut layout = Layout { shards, ..Layout::default() };
-        // The addresses of all Sentinels by their IDs.
+        // Maps each Sentinel's ID to its address.
         let mut known = BTreeMap::new();
         if scope != Scope::FirstSentinel {
             known.extend(self.answers.iter().flat_map(|(_, answer)| answer.others()));
@@ -108,7 +108,7 @@ impl Sentinels {
     }
 }
 
-/// Returns for each master the view of a Sentinel that knows of its last failover.
+/// Returns, for each master, the Sentinel view with the highest config epoch, which reflects the latest failover.
 fn latest_views(answers: &[(Address, SentinelAnswer)]) -> BTreeMap<&str, &View> {
     let mut latest: BTreeMap<&str, &View> = BTreeMap::new();
     for view in answers.iter().flat_map(|(_, answer)| &answer.views) {

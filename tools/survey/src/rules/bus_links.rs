@@ -26,8 +26,8 @@ impl Link {
     }
 }
 
-/// Returns a sentence for the user about links without authentication. Returns `None` if there are none, or if no node
-/// reports its links, as in a cluster of Redis nodes.
+/// Returns a warning about unauthenticated links. Returns `None` if there are none, or if no node reports its links, as
+/// in a cluster of Redis nodes.
 pub(super) fn warning<'a>(views: impl Iterator<Item = &'a ClusterView>, nodes: &[Node]) -> Option<String> {
     let mut links = Vec::new();
     let mut is_loopback_only = true;
@@ -36,7 +36,7 @@ pub(super) fn warning<'a>(views: impl Iterator<Item = &'a ClusterView>, nodes: &
         let Some(reporter) = own.view.myself() else { continue };
         links.extend(own.bus.numbered("bus_link").filter_map(|(_, value)| Link::parse(&reporter.id, value)));
     }
-    // No other machine can reach the bus. A cluster that is only partly secured is still worth a warning.
+    // Do not warn about a loopback-only bus, which no other machine can reach, unless it is partly secured.
     if is_loopback_only && !links.iter().any(|link| link.is_authenticated || link.has_tls) {
         return None;
     }

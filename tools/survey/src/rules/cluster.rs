@@ -10,10 +10,11 @@ use crate::{Survey, migrations};
 use client::topology::{SlotRange, View};
 use std::collections::BTreeSet;
 
-/// The effect of slots that no node serves, unless `cluster-require-full-coverage` is `no`.
+/// The message suffix for unserved slots that take the whole cluster down, as they do unless
+/// `cluster-require-full-coverage` is `no`.
 pub(super) const ALL_REFUSE: &str = ", so the whole cluster rejects commands (CLUSTERDOWN)";
 
-/// Returns a sentence for each problem that makes the cluster unhealthy.
+/// Returns a message for each problem that makes the cluster unhealthy.
 pub fn problems(survey: &Survey) -> Vec<String> {
     texts(survey, |problem| problem.verdict != Verdict::Passes)
 }
@@ -23,7 +24,7 @@ pub fn unsettled(survey: &Survey) -> Vec<String> {
     texts(survey, |problem| problem.verdict == Verdict::Unsettled)
 }
 
-/// Returns a sentence for each problem that needs attention, and does not make the cluster unhealthy.
+/// Returns a message for each problem that needs attention but does not make the cluster unhealthy.
 pub fn warnings(survey: &Survey) -> Vec<String> {
     texts(survey, |problem| problem.verdict == Verdict::Passes && problem.severity == Severity::Warning)
 }
@@ -32,7 +33,7 @@ fn texts(survey: &Survey, is_wanted: fn(&Problem) -> bool) -> Vec<String> {
     survey.problems().iter().filter(|problem| is_wanted(problem)).map(Problem::with_all_nodes).collect()
 }
 
-/// Returns a sentence about links of the bus without authentication. They do not make a cluster unhealthy.
+/// Returns a warning about unauthenticated cluster bus links. Such links do not make a cluster unhealthy.
 pub fn warning(survey: &Survey) -> Option<String> {
     let views = survey.view().members().filter_map(|node| survey.sample(node).ok()?.view.as_deref());
     bus_links::warning(views, &survey.view().nodes)
@@ -42,7 +43,7 @@ fn is_down(sample: &Sample) -> bool {
     sample.cluster.as_ref().is_some_and(|cluster| cluster.text("cluster_state") != "ok")
 }
 
-/// Whether most of the nodes that answer refuse commands.
+/// Whether a majority of the responding nodes report that the cluster is down.
 pub(super) fn is_down_for_most(layout: &Layout, targets: &Targets) -> bool {
     let samples = || layout.members().filter_map(|member| member.sample(targets));
     2 * samples().filter(|sample| is_down(sample)).count() > samples().count()
@@ -52,7 +53,8 @@ fn uncovered_slots(view: &View) -> Vec<SlotRange> {
     SlotRange::join((0..).zip(view.owners()).filter(|(_, owner)| owner.is_none()).map(|(slot, _)| slot))
 }
 
-/// Returns the cluster-wide problems. If `has_lost_shard`, that already explains why the cluster is down.
+/// Returns the cluster-wide problems. `has_lost_shard` means that a master with slots is down. That is reported
+/// elsewhere and explains why the cluster is down.
 pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) -> Vec<Problem> {
     let (shown, view) = (&layout.view, &layout.view.view);
     let samples = || layout.members().filter_map(|member| Some((member, member.sample(targets)?)));
@@ -63,7 +65,7 @@ pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) 
     for (member, sample) in samples() {
         let address = || member.address.to_string();
         let Some((node, own)) = view.by_id(&member.id).zip(sample.view.as_ref()) else { continue };
-        // No client is sent to a master without slots.
+        // Report a master without slots as still joining rather than down, because no client is redirected to it.
         if is_down(sample) && !is_all_down && node.is_master() && node.slots.is_empty() {
             joining.push(address());
             continue;

@@ -42,7 +42,8 @@ fn finding(address: &str, node: &Info, master: &Info) -> Option<String> {
             "{text}, but has {} ({name}): after a failover or a restart, it loses keys or rejects writes",
             bytes(limit)
         )),
-        // If the node supports the directive, another rule reports the mismatch.
+        // Warn only if the node does not support `value-compression`. If it is merely turned off, another rule reports
+        // the mismatch.
         None => (node.number("compression_enabled").is_none()
             && master.number("compression_enabled") == Some(1))
         .then_some(text),

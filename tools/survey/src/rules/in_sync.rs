@@ -14,7 +14,7 @@ use protocol::restart_wait::RestartWait;
 /// User-facing messages about synchronous replication, grouped by severity.
 #[derive(Default, Debug)]
 pub struct Findings {
-    /// Clients get errors, or no answer.
+    /// Conditions that cause clients to get errors or no reply.
     outages: Vec<String>,
     /// Masters that reject writes for lack of in-sync replicas. This may be permanent, so the tools do not wait for it
     /// to clear.
@@ -46,7 +46,7 @@ impl<'a> NodeInfo<'a> {
     }
 }
 
-/// The nodes of a shard that answer.
+/// The responding nodes of a shard.
 struct ShardInfo<'a> {
     master: Option<NodeInfo<'a>>,
     replicas: Vec<NodeInfo<'a>>,
@@ -132,7 +132,7 @@ impl Findings {
         })
     }
 
-    /// Checks masters outside a cluster. Their replicas do not know whether they are in the set.
+    /// Checks shards that are not in cluster mode, where replicas do not know whether they are in the in-sync set.
     fn check_plain(&mut self, shards: &[ShardInfo<'_>]) {
         for answers in shards {
             self.check_master(answers);
@@ -172,7 +172,7 @@ impl Findings {
         list.push(format!("master {} {predicate}", master.address));
     }
 
-    /// Finds the replicas of a cluster that are linked to their master, but not in its set.
+    /// Reports cluster replicas that are connected to their master but not in its in-sync set.
     fn check_members(&mut self, answers: &ShardInfo<'_>, can_join: impl Fn(&NodeInfo<'_>) -> bool) {
         let Some(master) = answers.sync_master() else { return };
         let is_member = |replica: &NodeInfo<'_>| {
@@ -189,7 +189,8 @@ impl Findings {
     }
 }
 
-/// Returns advice for a shard of a cluster whose master is gone, if it cannot be replaced without a loss.
+/// Returns recovery advice for a cluster shard whose master is down, if no replica can take over without risking data
+/// loss.
 pub(super) fn no_successor(shard: &Shard<Member>, targets: &Targets) -> Option<String> {
     way_out(&ShardInfo::of(shard, targets))
 }
@@ -207,7 +208,7 @@ fn way_out(answers: &ShardInfo<'_>) -> Option<String> {
     ))
 }
 
-/// Names the asynchronous masters of a cluster that has synchronous ones.
+/// Returns a warning that lists the asynchronous masters, if the cluster also has synchronous masters.
 fn asynchronous_shards<'a>(masters: impl Iterator<Item = &'a NodeInfo<'a>>) -> Option<String> {
     let (sync, others): (Vec<_>, Vec<_>) = masters.partition(|master| master.in_sync.is_used());
     let others: Vec<String> = others.iter().map(|master| master.address.to_string()).collect();

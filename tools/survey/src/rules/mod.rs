@@ -1,4 +1,4 @@
-//! The rules that find problems in the answers of nodes. They send nothing.
+//! Rules that detect problems in the replies already collected from the nodes. The rules perform no IO.
 //!
 //! **Invariant:** each cause is reported as one problem, whose text includes its effects. A rule omits anything that
 //! another rule explains.
@@ -42,7 +42,8 @@ pub(super) fn problems(
         layout.members().map(|member| (&member.address, member.sample(targets).map(|sample| &sample.info)));
     problems.extend(restarts::problems(&infos.collect(), sentinels.as_ref().map(|group| &group.seed)));
     problems.extend(sentinels.into_iter().flat_map(sentinel::summary));
-    // Skip these findings if a lost shard has taken the cluster down, because every synchronous shard then waits.
+    // Skip the synchronous replication rules if a failed master has taken the cluster down, because every synchronous
+    // shard would then be reported as waiting.
     if !has_lost_shard || !cluster::is_down_for_most(layout, targets) {
         let is_lost = |word: &str| lost().flat_map(|shard| &shard.nodes).any(|node| node.address == word);
         let in_sync = in_sync::Findings::of(layout, targets).summary();

@@ -13,16 +13,17 @@ use std::collections::BTreeMap;
 /// The fraction of `maxmemory` or `maxclients` that triggers a warning.
 pub const NEARLY_FULL: f64 = 0.9;
 
-/// Evictions are normal in a cache. They count as a storm only at this rate, and if they also reach the following
-/// fraction of all keys per minute.
+/// The minimum rate for an eviction storm. Evictions are normal in a cache, so they are reported only if they reach
+/// this rate and also remove `STORM_SHARE_PER_MINUTE` of all keys per minute.
 const STORM_PER_S: f64 = 100.0;
 const STORM_SHARE_PER_MINUTE: f64 = 0.1;
 
-/// Client errors are reported only if they reach both this count and the following fraction of all commands.
+/// Client errors are reported only if they reach this count and make up at least `ERRORS_SHARE` of all commands.
 const ERRORS_MIN: u64 = 10;
 const ERRORS_SHARE: f64 = 0.05;
 
-/// The codes that have a rule of their own, follow from another error, or are part of the normal use of scripts.
+/// The error codes that `frequent_errors` ignores, because they have their own rule, result from another error, or are
+/// normal when using scripts.
 const EXPLAINED_CODES: [&str; 10] = [
     "OOM",
     "MISCONF",
@@ -48,7 +49,7 @@ struct Finding {
     unit: String,
 }
 
-/// A finding with its rate per second, which is 0 if there is none.
+/// A finding and its rate per second, or 0 if no rate applies.
 type FindingWithRate = (Finding, f64);
 
 fn finding(severity: Severity, effect: &'static str, cause: &str) -> FindingWithRate {
@@ -151,7 +152,8 @@ impl Sample {
             }
             _ => None,
         };
-        // A cache that evicts is meant to be full, and a replica ignores the limit.
+        // Memory usage matters only on a master that cannot evict: an evicting cache is meant to be full, and a replica
+        // ignores the limit.
         let is_limited = limit > 0 && obstacle.is_some() && self.is_master();
         let counted = self.info.counted_bytes();
         let share = if is_limited { counted as f64 / limit as f64 } else { 0.0 };
@@ -195,11 +197,11 @@ impl Sample {
     }
 
     fn too_few_replicas(&self) -> Option<FindingWithRate> {
-        // INFO has the field only if the setting is at least 1.
+        // Assume 1 if the setting is unknown: INFO includes `min_slaves_good_slaves` only if the setting is at least 1.
         let needed = self.config.get("min-replicas-to-write").and_then(|text| text.parse().ok()).unwrap_or(1);
         let good = self.info.number("min_slaves_good_slaves");
         let lacks_replicas = self.is_master() && good.is_some_and(|good| good < needed);
-        // The rules of synchronous replication report this.
+        // NOREPLICAS errors caused by `min-sync-replicas` are reported by the `in_sync` rules instead.
         let is_explained = InSync::of(&self.info).status == InSyncStatus::TooFew;
         if !lacks_replicas && (!self.has_replied("NOREPLICAS") || is_explained) {
             return None;
@@ -264,7 +266,8 @@ impl Sample {
             .errors
             .iter()
             .filter(move |(code, count)| **count >= least && !EXPLAINED_CODES.contains(&code.as_str()))
-            // Outside a cluster, TRYAGAIN comes from a master that is waiting after a restart.
+            // Ignore TRYAGAIN outside cluster mode. It comes from a master that is waiting after a restart, which the
+            // `restarts` rules report.
             .filter(|(code, _)| *code != "TRYAGAIN" || self.info.is_in_cluster());
         errors.map(|(code, _)| {
             let cause = match code.as_str() {

@@ -26,7 +26,8 @@ pub(super) fn problems(overview: &Overview, layout: &Layout, targets: &Targets) 
         let is_outage = serves_clients && node.state != State::Refused && !is_cut_off(node);
         let severity = if is_outage { Severity::Critical } else { Severity::Warning };
         let own = layout.view.view.by_id(&node.id);
-        // Another node has taken over this node's address, and the cluster does not consider it failed.
+        // A stale entry does not fail the check: another node has taken over its address, and the cluster does not
+        // consider it failed.
         let is_forgotten = own.is_some_and(|own| own.is("noaddr") && !own.is_suspected());
         let verdict =
             if node.state == State::Up || is_forgotten { Verdict::Passes } else { Verdict::Unsettled };
@@ -61,7 +62,7 @@ fn is_gone(node: &Node) -> bool {
     node.state.is_silent() && !is_cut_off(node)
 }
 
-/// Whether a shard has data, and its master is gone.
+/// Whether a shard is *lost*: it holds data, and its master is down.
 pub(super) fn is_lost(shard: &Shard, kind: Kind) -> bool {
     has_data(shard, kind)
         && shard.nodes.first().is_some_and(|master| master.role == Role::Master && is_gone(master))
@@ -107,7 +108,7 @@ fn reason(node: &Node) -> Option<String> {
     if node.state == State::Up { node.metrics.lag_bytes.map(table::bytes) } else { node.reason.clone() }
 }
 
-/// Requires: `nodes` is not empty.
+/// Formats one message for nodes that share a problem. Requires: `nodes` is not empty.
 fn describe(role: &str, [one, several]: [&str; 2], nodes: &[&Node]) -> String {
     let shared =
         reason(nodes[0]).filter(|first| nodes.iter().all(|node| reason(node).as_ref() == Some(first)));
@@ -118,7 +119,7 @@ fn describe(role: &str, [one, several]: [&str; 2], nodes: &[&Node]) -> String {
     }
 }
 
-/// Returns a problem for each lost shard, or one for all if the masters that are left cannot elect a replica.
+/// Returns a problem for each lost shard, or a single combined problem if too few masters remain to elect a replica.
 fn lost_shards(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Problem> {
     let kind = overview.kind;
     let shards = overview.shards.iter().zip(&layout.shards);

@@ -1,5 +1,5 @@
-//! Detects a seed node that is not a member of the cluster. Its view would make the other nodes look faulty, so this
-//! problem replaces all others.
+//! Detects when the seed (the first node queried) is not a member of the cluster. Its view would make the other nodes
+//! look faulty, so this problem is reported instead of all others.
 
 use crate::Survey;
 use crate::overview::{Problem, Severity, Verdict};
@@ -30,7 +30,8 @@ pub(crate) fn problem(survey: &Survey) -> Option<Problem> {
     Some(Severity::Critical.problem(text).on(vec![address.to_string()]).with(Verdict::Unsettled))
 }
 
-/// Returns the view of a node, unless it was reset or replaced itself.
+/// Returns `node`'s own view of the cluster, or `None` if the node is unreachable, was reset, or was replaced by
+/// another node at its address.
 fn view_of_member<'a>(survey: &'a Survey, node: &Node) -> Option<&'a View> {
     let view = survey.view_at(&node.address).ok()?;
     (view.myself()?.id == node.id && view.covered() > 0).then_some(view)

@@ -9,7 +9,7 @@ use client::Address;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-/// The address and the view of a node that answers.
+/// A responding node's address and its view of the cluster.
 type NodeView<'a> = (&'a Address, &'a ClusterView);
 
 pub(super) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
@@ -40,7 +40,7 @@ fn find(shown: &ClusterView, witnesses: &[NodeView<'_>]) -> Vec<Problem> {
             addresses.iter().min_by_key(|(address, nodes)| Reverse((is_reached(address), nodes.len())));
         let Some((usual, _)) = usual else { continue };
         for (address, nodes) in addresses.iter().filter(|(address, _)| *address != usual) {
-            // No node redirects to itself.
+            // Skip the master's own report, because a node never redirects to itself.
             for node in nodes.iter().filter(|node| ***node != master.address) {
                 misleading.push(node.to_string());
                 example.get_or_insert_with(|| format!("{node} reports {address} for the master {usual}"));

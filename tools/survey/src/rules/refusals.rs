@@ -1,4 +1,4 @@
-//! Finds the commands of a failover that a server or a Sentinel would refuse.
+//! Finds commands that a Sentinel failover needs but that a server or Sentinel would reject.
 
 use crate::layout::by_text;
 use crate::layout::sentinel::SentinelGroup;
@@ -13,7 +13,7 @@ pub struct RejectedCommands {
     pub problems: Vec<String>,
     /// Rejections that break only SENTINEL FAILOVER … COORDINATED.
     pub of_handover: Vec<String>,
-    /// What could not be verified.
+    /// Checks that could not be completed.
     pub doubts: Vec<String>,
 }
 
@@ -42,7 +42,7 @@ impl RejectedCommands {
         }
         group.answers().for_each(|(address, answer)| add(address.clone(), &answer.abilities.needs));
         let mut refusals = RejectedCommands::default();
-        // Several subcommands can have the same cause.
+        // Deduplicate, because several subcommands can produce the same message.
         found.sort();
         found.dedup();
         for ((weight, text), addresses) in by_text(found) {

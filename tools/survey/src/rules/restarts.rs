@@ -1,4 +1,4 @@
-//! Shards that wait after a restart, each with the command that ends the wait.
+//! Finds shards that are stuck waiting after a restart, and suggests the command that unblocks each one.
 
 use crate::layout::sentinel::SentinelGroup;
 use crate::overview::{Problem, Severity};
@@ -12,8 +12,8 @@ pub fn of_sentinels(group: &SentinelGroup) -> Vec<Problem> {
     problems(&infos.collect(), Some(&group.seed))
 }
 
-/// Reports nodes that are waiting after a restart. Unreachable nodes have no INFO. `sentinel` is any Sentinel that
-/// monitors them.
+/// Reports nodes that are waiting after a restart. `nodes` maps each address to its INFO, or to `None` if the node is
+/// unreachable. `sentinel` is any Sentinel that monitors the nodes.
 pub(super) fn problems(
     nodes: &BTreeMap<&Address, Option<&Info>>,
     sentinel: Option<&Address>,
@@ -26,7 +26,7 @@ pub(super) fn problems(
             None => format!("balas cli -h {} -p {} replicaof no one", address.host, address.port),
         };
         let text = match RestartWait::parse(info.text(RestartWait::FIELD)) {
-            // The rules for nodes that are down explain this.
+            // The node is waiting for masters that are down, which the `outages` rules already report.
             Some(RestartWait::Masters) => return None,
             Some(RestartWait::DuplicateId) => duplicate_id(address),
             Some(wait) => format!(
@@ -48,13 +48,13 @@ pub(super) fn problems(
     nodes.iter().filter_map(problem).collect()
 }
 
-/// Describes a node that has the ID of another one.
+/// Returns the message for a node that has the same ID as another node.
 pub(super) fn duplicate_id(address: &Address) -> String {
     let cause = RestartWait::DuplicateId.cause();
     format!("{address} {cause}. Start it without nodes.conf, or stop the original and restart it")
 }
 
-/// Returns why a replica neither gets the data of its master nor takes over.
+/// Returns the reason why a replica can neither sync from its master nor take over, or `None` if it is not stuck.
 fn stuck_replica(
     address: &Address,
     info: &Info,
@@ -72,7 +72,8 @@ fn stuck_replica(
         return Some(format!("keeps its data because its master {master} does not have it"));
     }
     let is_absent = |node: &Address| nodes.get(node).is_some_and(Option::is_none);
-    // Under Sentinel, the replica may simply not have been pointed to the new master yet.
+    // Outside cluster mode, the replica is not stuck if another master is up: Sentinel may simply not have reconfigured
+    // it yet.
     let has_master = !info.is_in_cluster() && nodes.values().flatten().any(|other| other.is_master());
     (is_absent(&master) && !has_master && info.text("master_link_down_since_seconds") == "-1")
         .then(|| format!("has restarted and is waiting for its master {master}, which may have newer data"))

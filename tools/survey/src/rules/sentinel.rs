@@ -10,7 +10,7 @@ use crate::sentinel::{View, address_of, has_flag, is_down};
 use crate::table::plural;
 use client::{Address, Info, MasterLink, printable};
 
-/// With fewer Sentinels, the failure of one can prevent a failover.
+/// The minimum number of Sentinels. With fewer, losing a single Sentinel can prevent a failover.
 pub const SENTINELS_MIN: usize = 3;
 
 /// User-facing messages about a Sentinel group.
@@ -55,7 +55,7 @@ impl Findings {
         self.notes.push(text);
     }
 
-    /// Finds Sentinels that do not answer, but count for the majority.
+    /// Reports Sentinels that count toward the majority but are unreachable, have a new ID, or are in TILT mode.
     fn check_sentinels(&mut self, group: &SentinelGroup) {
         const FORGET: &str = "if it no longer exists, send SENTINEL RESET to the others, one at a time";
         for other in &group.others {
@@ -79,7 +79,7 @@ impl Findings {
         }
     }
 
-    /// Compares what the Sentinels know about a master. `first` is the view of the first one.
+    /// Checks that all Sentinels agree about a master. `first` is the view of the first Sentinel queried.
     fn check_views(&mut self, first: &View, group: &SentinelGroup) {
         let name = first.name();
         let seed = &group.seed;
@@ -214,7 +214,7 @@ impl Findings {
         }
     }
 
-    /// Returns the replies of a server. If there are none, adds a problem.
+    /// Returns a server's replies. If querying the server failed, records a problem and returns `None`.
     fn answer<'a>(&mut self, name: &str, address: &Address, group: &'a SentinelGroup) -> Option<&'a Sample> {
         match group.servers.get(address)? {
             Ok(answer) => Some(answer),
@@ -240,7 +240,7 @@ impl Findings {
 /// Returns the problems for an overview. Omits unreachable nodes, because the overview already shows their state.
 pub fn summary(mut group: SentinelGroup) -> Vec<Problem> {
     group.others.retain(|other| other.answer.as_ref().is_ok_and(|answer| answer.id == other.id));
-    // Without INFO, the replication is unknown.
+    // Skip servers that did not return INFO, because their replication state is unknown.
     group
         .servers
         .retain(|_, answer| answer.as_ref().is_ok_and(|sample| sample.info.number("used_memory").is_some()));
@@ -249,7 +249,7 @@ pub fn summary(mut group: SentinelGroup) -> Vec<Problem> {
     problems.chain(notes.iter().map(|text| Severity::Note.problem(printable(text)))).collect()
 }
 
-/// Returns the problems that the first Sentinel sees by itself.
+/// Returns the problems that are evident from the first Sentinel's replies alone.
 pub fn outages(group: &SentinelGroup) -> Vec<String> {
     let mut problems = Vec::from_iter(no_master(group));
     for view in &group.first.views {
@@ -270,7 +270,7 @@ fn has_setting(server: &Sample, name: &str, value: &str) -> bool {
     server.config.get(name).is_some_and(|have| have == value)
 }
 
-/// Returns why a server is not a working replica of `master`, as the end of a sentence.
+/// Returns why a server is not a working replica of `master`, phrased to follow the server's address in a message.
 fn replication_problem(info: &Info, master: &Address) -> Option<String> {
     let Some(followed) = info.master() else { return Some("reports that it is a master".to_owned()) };
     if !is_same(&followed, master) {
@@ -285,7 +285,7 @@ fn replication_problem(info: &Info, master: &Address) -> Option<String> {
     (!info.is_linked()).then(|| "has no link to the master".to_owned())
 }
 
-/// Whether two addresses are equal. One can be a host name and the other an IP address.
+/// Whether two addresses refer to the same endpoint, resolving hostnames if necessary.
 pub fn is_same(a: &Address, b: &Address) -> bool {
     a == b || a.port == b.port && a.ip().is_ok_and(|ip| b.ip().is_ok_and(|other| ip == other))
 }

@@ -15,7 +15,7 @@ pub(super) fn named(ranges: &[SlotRange]) -> String {
     }
 }
 
-/// Like [`named`], followed by the verb for one slot or for several.
+/// Like [`named`], but appends the singular or plural form of a verb.
 pub(super) fn subject(ranges: &[SlotRange], [one, several]: [&str; 2]) -> String {
     format!("{} {}", named(ranges), if count(ranges) == 1 { one } else { several })
 }

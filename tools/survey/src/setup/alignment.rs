@@ -4,7 +4,7 @@ use super::differences::{self, Nodes};
 use super::{Command, NodeSetup, SetupCategory, command, rules};
 use client::printable;
 
-/// The directives that only a restart changes.
+/// The directives that cannot be changed without a restart.
 const IMMUTABLE: [&[u8]; 2] = [b"databases", b"cluster-databases"];
 
 /// A setting that is missing or different on a node.
@@ -38,8 +38,8 @@ pub fn gaps<'a>(node: &'a NodeSetup, models: &Nodes<'a>) -> Vec<MissingSetting<'
     differences::items(models).into_iter().filter_map(gap).collect()
 }
 
-/// Returns the percentage that a reference node's `maxmemory` was configured as. An absolute value may not suit another
-/// machine.
+/// Returns a reference node's `maxmemory` as a percentage, if it was configured that way. The percentage is preferred
+/// because the absolute value may not suit another machine.
 fn percentage_of<'a>(models: &Nodes<'a>, bytes: &[u8]) -> Option<&'a [u8]> {
     let (_, model) =
         models.iter().find(|(_, one)| one.get(SetupCategory::Directive, b"maxmemory") == Some(bytes))?;
@@ -63,7 +63,7 @@ impl MissingSetting<'_> {
         }
     }
 
-    /// Returns a text such as `the user 'a'` or `timeout '5'`.
+    /// Returns a description such as `the user 'a'` or `timeout '5'`.
     pub fn describe(&self) -> String {
         match self.topic {
             SetupCategory::Directive => format!("{} '{}'", printable(self.name), printable(self.wanted)),

@@ -9,19 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub type Nodes<'a> = [(&'a Address, &'a NodeSetup)];
 
-/// A sentence, and the addresses of the nodes that need attention.
+/// A user-facing message, and the addresses of the nodes that need attention.
 pub type Finding = (String, Vec<String>);
 
-/// A value, or `None` if the item is missing, and the addresses of the nodes that have it.
+/// One value of a configuration item (`None` if the item is missing), and the addresses of the nodes with that value.
 pub type Variant<'a> = (Option<&'a [u8]>, Vec<String>);
 
-/// Returns each item that some node has.
+/// Returns the category and name of every configuration item that exists on at least one node.
 pub fn items<'a>(nodes: &Nodes<'a>) -> BTreeSet<(SetupCategory, &'a [u8])> {
     let topics = nodes.iter().flat_map(|(_, setup)| &setup.topics);
     topics.flat_map(|(topic, items)| items.keys().map(|name| (*topic, &name[..]))).collect()
 }
 
-/// Returns the values of an item, the most frequent first. A server that lacks a directive or a definition does not count.
+/// Returns an item's distinct values, most common first. For directives and index definitions, nodes that lack the item
+/// are ignored.
 pub fn variants<'a>(nodes: &Nodes<'a>, topic: SetupCategory, name: &[u8]) -> Vec<Variant<'a>> {
     let knowing = nodes.iter().filter(|(_, setup)| setup.topics.contains_key(&topic));
     let values = knowing.map(|&(address, setup)| (setup.get(topic, name), address));
@@ -42,7 +43,7 @@ pub fn grouped<'a, K: Ord>(found: impl Iterator<Item = (K, &'a Address)>) -> BTr
 /// Returns the differences between nodes. Items that differ in the same way share one finding.
 pub fn between(nodes: &Nodes<'_>) -> Vec<Finding> {
     let mut found = BTreeMap::<(SetupCategory, Finding), Vec<&[u8]>>::new();
-    // The rules of synchronous replication report its mode.
+    // Skip `replication-mode`, because the synchronous replication rules already report a mismatch.
     for (topic, name) in
         items(nodes).into_iter().filter(|item| *item != (SetupCategory::Directive, b"replication-mode"))
     {
@@ -82,7 +83,7 @@ pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {
     let found = grouped(nodes.iter().filter_map(|&(address, setup)| Some((setup.unsaved(None)?, address))));
     let finding = |(names, addresses): (String, Vec<String>)| {
         let loss = format!("a restart of {} would lose unsaved changes to {names}", listed(&addresses));
-        // A running node does not notice edits of its files.
+        // Qualify the warning, because a running node cannot tell whether its files have been edited.
         (format!("{loss}, unless you have made them in the files too"), addresses)
     };
     found.into_iter().map(finding).collect()

@@ -26,7 +26,7 @@ const SHARED_DIRECTIVES: &[&str] = &[
 const OTHER_DIRECTIVES: &[&str] =
     &["databases", "aclfile", "masteruser", "masterauth", "tls-auth-clients-user"];
 
-/// The words of a command.
+/// A command name followed by its arguments.
 pub type Command = Vec<Vec<u8>>;
 
 pub fn command(words: &[&dyn AsRef<[u8]>]) -> Command {
@@ -46,7 +46,7 @@ pub enum SetupCategory {
 }
 
 impl SetupCategory {
-    /// Returns a text such as `the users 'a', 'b'`.
+    /// Returns a phrase such as `the users 'a', 'b'`.
     pub fn naming(self, names: &[impl AsRef<[u8]>]) -> String {
         const NAMES_SHOWN: usize = 20;
         let (one, several) = match self {
@@ -77,7 +77,7 @@ pub struct NodeSetup {
     pub topics: BTreeMap<SetupCategory, Items>,
     /// The credentials that a server uses for other servers, or a Sentinel for other Sentinels.
     pub link: Option<Credentials>,
-    /// The user of `link` may not run PSYNC on this node.
+    /// Whether the ACL user in `link` is denied PSYNC on this node.
     pub forbids_replication: bool,
     pub has_acl_file: bool,
     is_balas: bool,
@@ -107,7 +107,8 @@ impl NodeSetup {
             setup.topics.insert(SetupCategory::User, rules::parse_list(&list, "user"));
         }
         if info.number("sentinel_masters").is_some() {
-            // Without sentinel-pass, a Sentinel uses its requirepass, which it does not reveal.
+            // If `sentinel-pass` is unset, treat the credentials as unknown: the Sentinel then uses its `requirepass`,
+            // which it does not reveal.
             let reply = ask(&["SENTINEL", "CONFIG", "GET", "sentinel-*"])?;
             let link = reply.map(|reply| credentials(&reply, "sentinel-user", "sentinel-pass"));
             setup.link = link.filter(|link| link.hash.is_some());
@@ -205,7 +206,7 @@ impl NodeSetup {
         (!parts.is_empty()).then(|| parts.join(" and "))
     }
 
-    /// Whether [`include_warning`] applies to saving these topics.
+    /// Whether saving these categories could duplicate user definitions from an included file. See [`include_warning`].
     pub fn may_repeat_users(&self, topics: &[SetupCategory]) -> bool {
         !self.is_balas && !self.has_acl_file && !self.save_commands(topics).is_empty()
     }
@@ -220,7 +221,8 @@ impl NodeSetup {
     }
 }
 
-/// Returns a warning about `include`, because Redis and Valkey do not report whether their config file uses it.
+/// Returns a warning that CONFIG REWRITE may duplicate users defined in an included file. This cannot be checked,
+/// because Redis and Valkey do not report whether their config file uses `include`.
 pub fn include_warning(nodes: &str) -> String {
     format!(
         "Warning: CONFIG REWRITE writes all users to the main file of {nodes}. If a file under 'include' also \
@@ -228,7 +230,7 @@ pub fn include_warning(nodes: &str) -> String {
     )
 }
 
-/// Returns the SHA-256 in hexadecimal digits.
+/// Returns the hex-encoded SHA-256 digest of `bytes`.
 pub fn digest(bytes: &[u8]) -> Vec<u8> {
     Sha256::digest(bytes).iter().flat_map(|byte| format!("{byte:02x}").into_bytes()).collect()
 }
@@ -242,7 +244,7 @@ fn credentials(pairs: &Value, user: &str, password: &str) -> Credentials {
     Credentials::new(bytes_of(pairs, user), bytes_of(pairs, password))
 }
 
-/// Returns the text of an error without the arguments that a node quotes for an unknown command.
+/// Formats an error, stripping the arguments that a server echoes in an "unknown command" reply.
 pub fn without_arguments(error: &impl ToString) -> String {
     error.to_string().split(", with args").next().unwrap_or_default().to_owned()
 }

@@ -5,12 +5,13 @@ use client::{Value, printable};
 
 pub const DEFAULT_USER: &[u8] = b"default";
 
-/// What a client sends with AUTH.
+/// The credentials that a client sends with AUTH.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Credentials {
-    /// Empty if AUTH gets only a password.
+    /// The username. Empty for the password-only form of AUTH.
     pub name: Vec<u8>,
-    /// The [rule](password_rule) of the password. Without one, no AUTH is sent.
+    /// The password hash, as an ACL [rule](password_rule). `None` if there is no password, in which case AUTH is not
+    /// sent.
     pub hash: Option<Vec<u8>>,
 }
 
@@ -23,12 +24,13 @@ impl Credentials {
         if self.name.is_empty() || self.hash.is_none() { DEFAULT_USER } else { &self.name }
     }
 
-    /// Whether the login succeeds if the user has these rules.
+    /// Whether these credentials would authenticate as a user with the given ACL `rules`.
     pub fn fit(&self, rules: Option<&[u8]>) -> bool {
         let has = |rule: &[u8]| has(rules.unwrap_or_default(), rule);
         has(b"on")
             && match &self.hash {
-                // AUTH without a name is an error if no password is needed.
+                // A `nopass` user accepts any password, but only with an explicit username: password-only AUTH is an
+                // error.
                 Some(hash) => has(hash) || has(b"nopass") && !self.name.is_empty(),
                 None => has(b"nopass"),
             }
@@ -60,7 +62,7 @@ pub fn permissions(rules: &[u8]) -> Vec<u8> {
     Vec::from_iter(words(rules).filter(|rule| !is_password(rule))).join(&b' ')
 }
 
-/// Returns the rules with the number of passwords instead of their hashes.
+/// Formats the rules for display, replacing the password hashes with a count.
 pub fn shown(rules: &[u8]) -> String {
     let passwords = match passwords(rules)[..] {
         [b"nopass"] => "nopass".to_owned(),
@@ -81,14 +83,14 @@ pub fn replace_role(name: &[u8], rules: &[u8]) -> Command {
     [command(&[&"ACL", &"SETROLE", &name]), rules.map(Vec::from).collect()].concat()
 }
 
-/// Returns the names of the roles in the listed rules of a user.
+/// Returns the names of the roles that a user's rules refer to.
 pub fn roles(rules: &[u8]) -> impl Iterator<Item = &[u8]> {
     words(rules)
         .filter_map(|rule| rule.strip_prefix(b"role="))
         .flat_map(|list| list.split(|&byte| byte == b','))
 }
 
-/// Returns the users or the roles in the reply of ACL LIST.
+/// Parses the entries of an ACL LIST reply that start with `keyword`, which is `user` or `role`.
 pub fn parse_list(list: &Value, keyword: &str) -> Items {
     let entry = |line: &Value| {
         let mut parts = line.bytes()?.splitn(3, |&byte| byte == b' ');
@@ -101,8 +103,8 @@ pub fn parse_list(list: &Value, keyword: &str) -> Items {
 /// Normalizes rules: drops defaults that only some servers list, and sorts adjacent rules whose order does not matter.
 fn canonical(rules: &[u8]) -> Vec<u8> {
     let all = Vec::from_iter(words(rules));
-    // A selector always ends with a command rule. Unlike a key pattern, that cannot contain `)`, so `)` closes the
-    // selector.
+    // A selector always ends with a command rule. Unlike a key pattern, a command rule cannot contain `)`, so a
+    // trailing `)` must close the selector.
     let ends_selector = |word: &[u8]| matches!(word, [b'+' | b'-', .., b')']);
     let parts = all.chunk_by(|last, next| !ends_selector(last) && !next.starts_with(b"(")).map(|part| {
         match &part.join(&b' ')[..] {

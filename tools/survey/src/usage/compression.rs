@@ -4,12 +4,13 @@ use super::sums::Key;
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use keyspace::compression::{Estimator, LENGTHS, StringMetadata};
 
-/// A key that uses more memory than this cannot have a length within [`LENGTHS`].
+/// Keys that use more memory than this are skipped, because their values must be longer than the compressible range,
+/// [`LENGTHS`].
 const MAX_KEY_BYTES: u64 = 2 * *LENGTHS.end() as u64;
-/// Key names longer than this may have been truncated.
+/// Keys with longer names than this are skipped, because the name may have been truncated.
 const MAX_NAME_BYTES: usize = 1000;
-/// The maximum total size of the strings in one pipeline, unless it has only one. Replies beyond Redis' fixed 16 KB
-/// buffer use extra memory, which could make it evict keys before the next command.
+/// The maximum total size of the strings read in one pipeline. A larger string is read on its own. Replies that
+/// overflow Redis' fixed 16 KB buffer use extra memory, which could trigger evictions before the next command.
 const ROUND_BYTES: usize = 16 * 1024;
 
 struct SampledKeyRef {
@@ -117,7 +118,7 @@ fn read(
     for (number, _) in keys {
         let reply: Value = connection.reply()?;
         match reply.error().map(ClientError::Reply) {
-            // The key has changed or moved meanwhile.
+            // Skip a key that changed type or moved to another node after it was sampled.
             Some(error) if ["WRONGTYPE", "MOVED", "ASK"].contains(&error.code()) => {}
             Some(error) => return Err(error),
             None => take(*number, reply.bytes().unwrap_or_default()),

@@ -1,4 +1,4 @@
-//! Measures one node of each shard, and says how exact the result is.
+//! Measures key memory usage on one running node per shard, and reports the accuracy of the result.
 
 use super::reader::{Reader, SamplingRate};
 use super::report::{Compression, MemoryAccounting, Report};
@@ -12,7 +12,7 @@ pub const DEFAULT_SAMPLES: u64 = 100_000;
 pub const DEFAULT_SEPARATORS: &str = ":/|";
 const NODES_AT_ONCE: usize = 16;
 
-/// The fields of INFO with memory that belongs to no key.
+/// The INFO fields that report memory not attributable to any key.
 const OVERHEADS: [&str; 8] = [
     "used_memory_startup",
     "used_memory_scripts",
@@ -25,12 +25,12 @@ const OVERHEADS: [&str; 8] = [
 ];
 
 pub struct Options {
-    /// `None` counts every key.
+    /// The target sample size, or `None` to measure every key.
     pub samples: Option<u64>,
     pub separators: String,
-    /// `None` means all.
+    /// The database to measure, or `None` for all databases.
     pub database: Option<u64>,
-    /// Reads some strings, to estimate what `value-compression` would save.
+    /// Whether to read some string values to estimate the savings from `value-compression`.
     pub reads_strings: bool,
 }
 
@@ -48,7 +48,7 @@ impl Default for Options {
 /// Measures key memory on the calling thread. `progress` receives the number of keys processed, and can cancel by
 /// returning an error.
 ///
-/// A node that fails is in [`Report::errors`], unless nothing at all was measured.
+/// Node failures are collected in [`Report::errors`]. They fail the call only if no key was measured.
 pub fn measure(
     overview: &Overview,
     auth: &Auth,

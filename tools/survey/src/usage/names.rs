@@ -8,7 +8,7 @@ const SEGMENT_BYTES_MAX: usize = 100;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Segment {
     pub text: Vec<u8>,
-    /// `None` for the end of a name.
+    /// The separator that follows this segment, or `None` for the last segment.
     pub separator: Option<u8>,
 }
 
@@ -22,7 +22,8 @@ impl Segment {
         Segment { text: [head, b"*", tail].concat(), separator: self.separator }
     }
 
-    /// Replaces the words from the first to the last digit: `job-7f3a-01.log` gives `job-*.log`, and `user42` gives `user*`.
+    /// Replaces the ID, from the first to the last word containing a digit, with `*`: `job-7f3a-01.log` becomes
+    /// `job-*.log`. A numbered word keeps its letters: `user42` becomes `user*`.
     pub(super) fn without_id(&self) -> Segment {
         let text = &self.text[..];
         let (Some(first), Some(last)) =

@@ -17,7 +17,8 @@ const SIBLINGS_KEPT: usize = 32;
 
 type Generalize = fn(&Segment) -> Segment;
 
-/// The merge strategies, each with the fraction of its parent's size that a node needs to keep its name in the result.
+/// The merge strategies, each paired with a threshold. In the final result, a node smaller than this fraction of its
+/// parent is eligible for merging.
 const MERGES: [(Generalize, f64); 3] =
     [(Segment::without_id, 0.05), (Segment::first_word, 0.005), (Segment::any, 0.005)];
 

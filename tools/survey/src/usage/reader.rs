@@ -6,7 +6,7 @@ use super::tally::UsageAccumulator;
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use std::collections::BTreeSet;
 
-/// The keys that one SCAN with USAGE visits.
+/// The number of keys that each `SCAN ... USAGE` call visits. The USAGE option is a Balas extension.
 const VISITED_PER_ROUND: u64 = 1000;
 /// The number of keys queried per round, with three commands each.
 const NAMES_PER_ROUND: u64 = 100;
@@ -25,24 +25,24 @@ pub(super) struct SamplingRate {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SamplingMethod {
-    /// The node visits all keys, and samples them according to their size.
+    /// Uses `SCAN ... USAGE`: the node visits all keys and samples them according to their size.
     Usage,
     /// Takes the first keys that SCAN returns. This sample is unbiased only if all keys are in one hash table, rather
     /// than one per slot.
     Scan,
-    /// RANDOMKEY, which chooses a slot in proportion to its keys.
+    /// Uses RANDOMKEY, which picks a slot with a probability proportional to its key count.
     Random,
 }
 
-/// The pass through one database.
+/// The sampling state for one database.
 struct DatabaseScan {
     database: u64,
     method: SamplingMethod,
     one_in: u64,
     cursor: String,
-    /// How many more names are wanted. 0 at the end of a scan.
+    /// The number of key names still to fetch. Set to 0 when the scan ends.
     wanted: u64,
-    /// The names that the next round asks about.
+    /// The keys whose size, type and TTL will be queried in the next round.
     names: Vec<Vec<u8>>,
     /// Sampled keys that are too large to be representative.
     outliers: BTreeSet<Vec<u8>>,
@@ -221,7 +221,7 @@ impl DatabaseScan {
     }
 }
 
-/// Adds an item of SCAN with USAGE.
+/// Adds one item of a `SCAN ... USAGE` reply to `tally`.
 fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut UsageAccumulator) {
     use Value::Integer;
     let [name, type_name, Integer(bytes @ 0..), Integer(expiry), Integer(weight @ 1..)] = item.items() else {

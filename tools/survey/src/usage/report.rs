@@ -5,9 +5,9 @@ use serde::Serialize;
 /// A memory report. All lists are sorted by memory usage in descending order.
 #[derive(Default, Serialize)]
 pub struct Report {
-    /// Every key was counted.
+    /// Whether every key was counted.
     pub is_exact: bool,
-    /// The size of the sample.
+    /// The number of keys in the sample.
     pub measured_keys: u64,
     /// Every key of at least this size was counted. `None` if a key of any size can be missing.
     pub certain_bytes: Option<u64>,
@@ -18,10 +18,10 @@ pub struct Report {
     pub largest_keys: Vec<LargeKey>,
     /// The approximate number of keys that the user may not read. They are excluded from all other totals.
     pub hidden_keys: u64,
-    /// `None` for files, and if some keys were left out.
+    /// The comparison with the memory usage in INFO. `None` when analyzing files, or if some keys were excluded.
     pub balance: Option<MemoryAccounting>,
     pub compression: Compression,
-    /// Sentences about how exact the result is.
+    /// User-facing notes on the accuracy of the result.
     pub notes: Vec<String>,
     /// Why the keys of some nodes are missing.
     pub errors: Vec<String>,
@@ -32,7 +32,8 @@ pub struct Report {
 pub struct Compression {
     /// The current savings on the measured nodes, according to INFO.
     pub saved_bytes: u64,
-    /// What Balas would save for the keys of files, and of nodes that do not compress. `None` if it was not estimated.
+    /// The estimated savings if Balas compressed the keys found in files or on nodes without compression. `None` if not
+    /// estimated.
     pub possible_saving_bytes: Option<u64>,
 }
 
@@ -55,7 +56,7 @@ pub struct NamedUsage {
 
 #[derive(Serialize)]
 pub struct Prefix {
-    /// Such as `user:*:cart`. A key belongs to only one of the prefixes of a list.
+    /// The pattern, such as `user:*:cart`. A key is never counted under two sibling prefixes.
     pub name: String,
     #[serde(flatten)]
     pub amount: MemoryUsage,
@@ -72,7 +73,7 @@ pub struct LargeKey {
     pub bytes: u64,
     pub has_expiry: bool,
     pub database: u64,
-    /// The address of its node, or the path of its file.
+    /// Where the key was found: a node address or a file path.
     pub source: String,
 }
 

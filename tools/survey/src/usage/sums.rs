@@ -31,7 +31,7 @@ impl WeightedTotals {
     pub(super) fn of(key: &Key<'_>) -> WeightedTotals {
         let keys = key.weight;
         let bytes = key.weight * key.bytes as f64;
-        // This is an upper bound, whether or not a key can be drawn twice.
+        // This is an upper bound on the variance, for sampling with or without replacement.
         let variance = if keys > 1.0 { bytes * bytes } else { 0.0 };
         let (bytes_without_expiry, keys_without_expiry) =
             if key.has_expiry { (0.0, 0.0) } else { (bytes, keys) };

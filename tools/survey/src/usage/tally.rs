@@ -8,7 +8,7 @@ use super::sums::{Breakdown, Key, WeightedTotals};
 use client::printable;
 
 const LARGEST_KEYS: usize = 50;
-/// The length to which key names are truncated, as in SCAN with USAGE.
+/// The length to which key names are truncated. It matches the limit of Balas' `SCAN ... USAGE` extension.
 const NAME_BYTES_MAX: usize = 1024;
 
 #[derive(Default)]
@@ -19,11 +19,11 @@ pub struct UsageAccumulator {
     by_database: Breakdown,
     largest: Vec<LargeKey>,
     measured_keys: u64,
-    /// The keys that the user may not read.
+    /// The estimated number of keys that the user lacks permission to read.
     pub hidden_keys: f64,
-    /// The keys whose slots have moved to another node meanwhile.
+    /// The estimated number of keys whose slots moved to another node during the scan.
     pub moved_keys: f64,
-    /// What the measurement has added to `keyspace_hits`.
+    /// The number of `keyspace_hits` caused by the measurement itself.
     pub hits: u64,
     /// The string sample, collected only if compression will be estimated.
     pub(super) strings: Option<StringSample>,
@@ -56,7 +56,7 @@ impl UsageAccumulator {
                 database: key.database,
                 source: key.source.to_owned(),
             };
-            // A key can be sampled twice.
+            // Skip duplicates, because the same key can be sampled twice.
             if !self.largest.contains(&large) {
                 self.largest.insert(rank, large);
                 self.largest.truncate(LARGEST_KEYS);

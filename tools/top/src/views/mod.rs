@@ -30,11 +30,11 @@ pub(crate) enum OutputTarget<'a> {
         width: usize,
         trends: &'a Trends,
     },
-    /// Text of any width, for people and for scripts.
+    /// Plain text with no width limit, readable by both people and scripts.
     Plain,
 }
 
-/// Returns the survey request for a view. `node` optionally restricts it to one node ID.
+/// Returns the data to request from the nodes for `view`. `node` optionally restricts the details to one node ID.
 pub(crate) fn request(view: View, node: Option<String>) -> Request {
     Request {
         p99: true,

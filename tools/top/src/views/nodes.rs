@@ -37,12 +37,12 @@ const COLUMNS: [Column; 26] = [
     Column::metric("CONNS").optional(7),
     Column::metric("UP").optional(10),
     Column::text("VERSION").optional(11),
-    // New columns come last, because scripts read the plain text by position.
+    // Add new columns at the end, because scripts parse the plain-text output by column position.
     Column::metric("ERR/S").optional(3),
     Column::metric("EVIC/S").optional(6),
 ];
 
-/// The columns of synchronous replication.
+/// The columns that show synchronous replication state.
 const SYNC_COLUMNS: [&str; 4] = ["MODE", "SYNC", "WAITS", "UNACK"];
 
 /// The columns that a narrow screen drops in favor of the sync columns, or of columns that explain a problem.
@@ -227,7 +227,8 @@ fn banner(node: &Node) -> Option<(&'static str, Cell)> {
         State::Syncing | State::Loading | State::NoLink | State::Refused => Style::new().yellow().bold(),
     };
     let name = node.state.name().to_uppercase();
-    // A replica without a link still serves reads.
+    // A replica that is syncing or disconnected from its master still serves reads, so keep its metrics before the LAG
+    // column.
     if matches!(node.state, State::NoLink | State::Syncing) {
         return Some(("LAG", Cell::text(&name).styled(style)));
     }

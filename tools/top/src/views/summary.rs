@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use survey::table::plural;
 use survey::{Kind, Migration, Node, Overview, ReplicationMode, Severity};
 
-/// The width of the widest label of a problem.
+/// The width of the longest severity label.
 pub(crate) const LABEL_WIDTH: usize = "CRITICAL".len();
 
 /// Describes the deployment, for example `cluster: 3 shards, 6 nodes` or `standalone: 2 nodes, sync`.

@@ -33,9 +33,9 @@ fn fields(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<HashValue>, Rdb
     Ok((count > 0).then_some(hash))
 }
 
-/// Decodes a hash with expiring fields. The earliest expiry comes first. Each field then stores its offset from that
-/// time plus 1, or 0 if it does not expire. The pre-release format omits the earliest expiry, and stores absolute
-/// times.
+/// Decodes a hash with expiring fields, in Redis' format. The earliest expire time comes first. Each field then stores
+/// `expire_time - earliest + 1`, or 0 if it does not expire. The pre-release format omits the earliest time and stores
+/// absolute times.
 fn timed_fields(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<HashValue>, RdbError> {
     let is_final = kind == kind::HASH_METADATA;
     let base = if is_final { u64::from_le_bytes(decoder.input.array()?).checked_sub(1) } else { Some(0) };
@@ -117,7 +117,7 @@ fn hash_of_zipmap(decoder: &mut Decoder<'_, impl Read>) -> Result<HashValue, Rdb
     Ok(hash)
 }
 
-/// Decodes a value that is one listpack or ziplist. `what` is the error if it is damaged.
+/// Decodes a hash stored as a single listpack or ziplist. `what` is the error message to use if the data is corrupt.
 fn hash_of(
     decoder: &mut Decoder<'_, impl Read>,
     kind: u8,

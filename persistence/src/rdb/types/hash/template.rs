@@ -13,12 +13,12 @@ const DAMAGED: &str = "Hash template integrity check failed.";
 
 type Names = Vec<Vec<u8>>;
 
-/// The templates of a file, by their IDs.
+/// The templates defined in an RDB file, keyed by ID.
 #[derive(Default)]
 pub(crate) struct Templates(BTreeMap<u64, Names>);
 
 impl Templates {
-    /// Reads the record of a template.
+    /// Reads a template record and stores the template under its ID.
     pub(crate) fn read(&mut self, input: &mut Input<impl Read>) -> Result<(), RdbError> {
         match self.0.insert(input.len()?, counted_names(input)?) {
             Some(_) => Err(input.corrupt("Duplicate hash template ID")),
@@ -58,7 +58,7 @@ pub(super) fn hash(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Has
     let has_names = matches!(kind, kind::HASH_TEMPLATE_LISTPACK | kind::HASH_TEMPLATE_ARRAY);
     let is_packed = matches!(kind, kind::HASH_TEMPLATE_LISTPACK | kind::HASH_TEMPLATE_LISTPACK_REF);
     let own = has_names.then(|| own_names(decoder)).transpose()?;
-    // The listpack has the ID of the template, and then the values.
+    // The listpack holds the template ID, followed by the values.
     let pack = is_packed.then(|| decoder.listpack(DAMAGED)).transpose()?;
     let Templates(templates) = decoder.templates;
     let names = match (&own, &pack) {

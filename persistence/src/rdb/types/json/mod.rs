@@ -7,9 +7,9 @@ use crate::rdb::module_value::ModuleWriter;
 use keyspace::ValueType;
 use keyspace::types::json::JsonValue;
 
-/// The string is JSON text. Redis and Valkey both read this version.
+/// The encoding version that stores the document as JSON text. Both Redis and Valkey can read it.
 const TEXT: u64 = 3;
-/// The string is CBOR. Redis 8.8 writes this version.
+/// The encoding version that stores the document as CBOR, written by Redis 8.8.
 const CBOR: u64 = 4;
 
 impl Codec for JsonValue {
@@ -34,7 +34,7 @@ impl Codec for JsonValue {
         let root = if form.module_version(Self::NAME) == Some(CBOR) {
             json::Value::from_cbor(&bytes).ok()
         } else if str::from_utf8(&bytes).is_err() {
-            // Valkey allows arbitrary bytes in JSON strings.
+            // Valkey allows arbitrary bytes in JSON strings, so report the value as unsupported rather than corrupt.
             let what = Unsupported::Type("JSON that is not UTF-8");
             return Err(RdbError::Unsupported { offset: input.offset(), key: None, what });
         } else {

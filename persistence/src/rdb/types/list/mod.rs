@@ -1,4 +1,4 @@
-//! Lists. They are written as a quicklist, even if they are one listpack.
+//! The RDB codec for lists. A list is always written as a quicklist, even if it is a single listpack in memory.
 
 use super::prelude::*;
 use crate::aof::commands::batches;
@@ -79,8 +79,10 @@ fn put_nodes<I: Iterator<Item: Borrow<Node>>>(
     }
 }
 
-/// Splits a node so that each ambiguous element is in its own plain node, which has no backlen. Returns `None` if there
-/// is no such element.
+/// Splits a node so that each *ambiguous* element gets its own plain node. Returns `None` if there is no such element.
+///
+/// An element is ambiguous if server versions disagree on how to encode its listpack backlen. A plain node has no
+/// backlen, so every version can read it.
 fn split_at_ambiguous(node: &Node) -> Option<Vec<Node>> {
     if node.is_plain() || node.uncompressed_bytes() < AMBIGUOUS_LEN_MIN {
         return None;
@@ -126,7 +128,7 @@ fn quicklist(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<Li
     let count = decoder.input.len()?;
     for _ in 0..count {
         match list_node(decoder, kind)? {
-            // Old versions of Redis could save empty nodes because of a bug.
+            // Skip empty nodes, which old versions of Redis could save because of a bug.
             ListNode::Packed(pack) if pack.is_empty() => {}
             ListNode::Packed(pack) if count == 1 => {
                 return Ok(Some(ListValue::from_listpack(pack, decoder.limits)));
@@ -155,7 +157,7 @@ fn list_node(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<ListNode,
     }
 }
 
-/// A node of a quicklist, as it is in the file.
+/// A quicklist node as stored in the file.
 enum ListNode {
     Packed(Listpack),
     Plain(Vec<u8>),

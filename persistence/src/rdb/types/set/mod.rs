@@ -122,7 +122,7 @@ fn set_of_listpack(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetVal
     SetValue::from_listpack(pack, decoder.limits).map(Some).or_else(|_| decoder.corrupt(SET_LISTPACK))
 }
 
-/// Decodes what [`timed::encode`] writes.
+/// Decodes a set with expiring members, in the format written by [`timed::encode`].
 fn timed_members(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue>, RdbError> {
     let (base, mut set) = (u64::from_le_bytes(decoder.input.array()?).checked_sub(1), SetValue::new());
     for _ in 0..decoder.input.len()? {
@@ -145,7 +145,8 @@ fn timed_listpack(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValu
     Ok((!set.is_empty()).then_some(set))
 }
 
-/// `at_ms` is 0 for a member that does not expire, and `None` if it is invalid.
+/// Adds a member and its expire time to `set`. `at_ms` is 0 if the member does not expire, and `None` if the stored
+/// time is invalid.
 fn timed_member(
     decoder: &Decoder<'_, impl Read>,
     set: &mut SetValue,

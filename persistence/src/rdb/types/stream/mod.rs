@@ -8,8 +8,9 @@
 //! consumers: | count | (name, seen time, 21: active time, count, raw ID …) … |
 //! ```
 //!
-//! An ID is encoded as two RDB lengths. A raw ID or node ID is two big-endian 64-bit integers. -1 means unknown.
-//! [`state`] handles the fields added in types 26 and 27.
+//! An ID is encoded as two RDB lengths. A raw ID or node ID is two big-endian 64-bit integers. An unknown "entries
+//! read" or "active time" is stored as -1. [`state`] handles the fields added in types 26 and 27: IDMP (idempotency)
+//! records, and pending entries released by XNACK.
 
 pub(crate) mod rebuild;
 mod state;
@@ -25,8 +26,8 @@ use keyspace::types::stream::{
 use keyspace::{Keyspace, Type};
 use state::{put_idempotency, put_released, read_idempotency};
 
-/// IDMP and XNACK state. RDB versions before Redis 8.8 cannot hold it, so there it is saved in a *supplement*, an extra
-/// field that only Balas reads.
+/// IDMP and XNACK state. RDB formats older than Redis 8.8 cannot represent this state, so those files carry it in a
+/// *supplement*, an extra field that only Balas reads.
 const EXTENDED: Feature = Feature {
     of: Type::Stream,
     what: "state of IDMP and XNACK",
@@ -147,7 +148,7 @@ fn put_group(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, kind: u8, gro
     }
 }
 
-/// Appends the name and the times of a consumer.
+/// Appends a consumer's name, seen time and, if the RDB type has the field, active time.
 fn put_consumer(encoder: &Encoder, out: &mut Vec<u8>, kind: u8, consumer: &Consumer) {
     encoder.string(out, consumer.name());
     out.extend_from_slice(&consumer.seen_time_ms.to_le_bytes());
@@ -253,7 +254,7 @@ fn stream_consumer(
     loader: &mut GroupLoader,
 ) -> Result<(), RdbError> {
     let (name, seen_time_ms) = (decoder.input.string()?, decoder.input.milliseconds()?);
-    // Older formats do not contain the time when the consumer was last active. The seen time is the best estimate.
+    // Older formats do not store the consumer's active time, so use the seen time as the best estimate.
     let active_time_ms =
         if kind >= kind::STREAM_LISTPACKS_3 { decoder.input.milliseconds()? } else { seen_time_ms };
     let active_time_ms = Some(active_time_ms).filter(|&time_ms| time_ms != UNKNOWN);

@@ -14,19 +14,20 @@ pub(super) fn stream(out: &mut StreamingBuffer<'_, '_>, key: &[u8], stream: &Str
 
 /// Generates the commands that recreate a stream.
 ///
-/// XCLAIM ignores IDs that are not in the stream, so deleted or trimmed entries that are still pending get a
-/// placeholder entry, which is removed after they are claimed.
+/// XCLAIM ignores IDs that are not in the stream. To restore a pending ID whose entry was deleted or trimmed, the
+/// commands therefore add a placeholder entry, claim it, and then remove it.
 pub(crate) struct StreamRebuild<'s> {
     key: &'s [u8],
     stream: &'s StreamValue,
     len: u64,
-    /// Pending IDs after the last emitted entry that may need a placeholder.
+    /// Pending IDs that may still need a placeholder. All are greater than the ID of the last emitted entry.
     pending: BTreeSet<StreamId>,
     placeholders: Vec<StreamId>,
 }
 
 impl<'s> StreamRebuild<'s> {
-    /// `stream` provides the metadata and groups. Its `len` entries may be supplied separately.
+    /// Starts rebuilding a stream of `len` entries. `stream` provides the metadata and groups. It need not contain the
+    /// entries, which are passed to `entries` separately.
     pub(crate) fn new(key: &'s [u8], stream: &'s StreamValue, len: u64) -> Self {
         let mut pending = BTreeSet::new();
         for (_, group) in stream.groups() {
@@ -37,7 +38,7 @@ impl<'s> StreamRebuild<'s> {
         StreamRebuild { key, stream, len, pending, placeholders: Vec::new() }
     }
 
-    /// Appends the commands that add the next entries.
+    /// Appends XADD commands for the entries in `part`, and for any placeholders that precede them.
     pub(crate) fn entries(&mut self, out: &mut StreamingBuffer<'_, '_>, part: &StreamValue) {
         for entry in part.range(StreamId::MIN, StreamId::MAX) {
             self.pending.remove(&entry.id);
@@ -49,8 +50,8 @@ impl<'s> StreamRebuild<'s> {
         }
     }
 
-    /// Emits placeholders for pending IDs up to `end`. Skips IDs that would contradict the stream's metadata, which
-    /// XSETID can change.
+    /// Emits placeholders for pending IDs up to and including `end`. Skips any placeholder that would contradict the
+    /// stream's metadata, which is possible if XSETID changed the metadata.
     fn placeholders_up_to(&mut self, out: &mut StreamingBuffer<'_, '_>, end: StreamId) {
         while let Some(&id) = self.pending.first().filter(|&&id| id <= end) {
             self.pending.pop_first();
@@ -64,7 +65,7 @@ impl<'s> StreamRebuild<'s> {
         }
     }
 
-    /// Whether an ID is before all entries.
+    /// Returns whether `id` precedes every entry in the stream.
     fn is_trimmed(&self, id: StreamId) -> bool {
         self.len == 0 || id < self.stream.marks().first_id
     }
@@ -115,7 +116,7 @@ fn stream_groups(out: &mut StreamingBuffer<'_, '_>, key: &[u8], stream: &StreamV
     }
 }
 
-/// Appends the commands that restore released entries and IDMP records.
+/// Appends the commands that restore IDMP (idempotency) records and the pending entries released by XNACK.
 fn stream_state(out: &mut StreamingBuffer<'_, '_>, key: &[u8], stream: &StreamValue) {
     let emit = |words: &[&[u8]]| {
         command(out, words);

@@ -1,8 +1,8 @@
 //! Stream state that only RDB type 27 can fully represent: pending entries *released* by XNACK, and IDMP (idempotency)
 //! records.
 //!
-//! In the older types, released entries belong to a consumer with an empty name, and a [supplement](crate::rdb::supplement)
-//! has the rest.
+//! In older RDB types, released entries are assigned to a consumer with an empty name, and the remaining state is saved
+//! in a [supplement](crate::rdb::supplement), an extra field that only Balas reads.
 //!
 //! ```text
 //! released:   | count | raw ID … |

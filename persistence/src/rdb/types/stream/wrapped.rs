@@ -6,8 +6,8 @@ use crate::aof::wrapped::{CommandWrapper, IDS_MAX};
 use keyspace::types::stream::{IdmpLimits, Message, StreamId, StreamValue};
 
 impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
-    /// Emits the commands that restore a stream's released entries and IDMP records. See [`CommandWrapper::release`] for
-    /// `with_fallback`.
+    /// Emits the commands that restore a stream's IDMP (idempotency) records and the pending entries released by XNACK.
+    /// See [`CommandWrapper::release`] for `with_fallback`.
     pub fn whole_state(&mut self, stream: &StreamValue, with_fallback: bool) {
         for (name, group) in stream.groups() {
             let released: Vec<_> =
@@ -49,7 +49,8 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
         self.attempt(&[b"XIDMPRECORD", key, message.producer, message.idempotent_id, entry.text(text)]);
     }
 
-    /// Emits a command that counts a duplicate of the message stored as `entry`.
+    /// Emits a command that increments the stream's IDMP duplicate counter by repeating `message`, which is already
+    /// stored as `entry`.
     pub fn count_duplicate(&mut self, message: Message<'_>, entry: StreamId) {
         self.repeat(message.producer, message.idempotent_id, entry.text(&mut [0; StreamId::TEXT_LEN]));
     }
@@ -70,8 +71,10 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
         }
     }
 
-    /// Replicates the part of an ACKED trim that removed entries after a kept entry. Older servers fall back to XDEL,
-    /// which also changes `max-deleted-entry-id`. Requires: the IDs are sorted.
+    /// Replicates removals from the middle of a stream by an ACKED trim, which skips unacknowledged entries. Older
+    /// servers fall back to XDEL, which has the side effect of changing `max-deleted-entry-id`.
+    ///
+    /// Requires: `ids` is sorted.
     pub fn trim_acknowledged(&mut self, ids: &[StreamId]) {
         let key = self.key;
         for ids in ids.chunks(IDS_MAX) {

@@ -1,4 +1,4 @@
-//! The Roaring bitmaps of Redis 8.12. Each is loaded as the string that has the same bits.
+//! Decodes Redis 8.12 Roaring bitmaps. Each is loaded as a plain string with the same bits set.
 
 use crate::rdb::Unsupported;
 use crate::rdb::types::prelude::*;
@@ -33,7 +33,7 @@ fn low_bits(portable: &[u8]) -> Option<RoaringBitmap> {
     rest.is_empty().then_some(bits)
 }
 
-/// Returns `None` if a bit is beyond `len` bytes.
+/// Expands the bitmap into a string of `len` bytes. Returns `None` if a set bit is out of range.
 fn to_string(bits: &RoaringBitmap, len: usize) -> Option<Vec<u8>> {
     let (mut string, mut runs) = (vec![0; len], bits.iter());
     while let Some(run) = runs.next_range() {

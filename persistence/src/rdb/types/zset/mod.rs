@@ -28,8 +28,8 @@ impl Codec for ZSetValue {
             ZSetEncoding::Listpack(pack) if !pack.has_ambiguous_element() => encoder.pack(out, pack),
             ZSetEncoding::Listpack(_) | ZSetEncoding::Tree => {
                 put_len(out, self.len() as u64);
-                // In descending order, like Redis: it loads this order faster, because it always inserts at the head
-                // of the skip list.
+                // Write the members in descending order, as Redis does. Redis loads this order faster, because every
+                // insertion is then at the head of the skip list.
                 for (member, score) in self.iter().rev() {
                     encoder.element(out, member);
                     out.extend_from_slice(&score.to_le_bytes());
@@ -59,7 +59,7 @@ impl Codec for ZSetValue {
 
 fn scores(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<ZSetValue>, RdbError> {
     let count = decoder.input.len()?;
-    // A tree is faster than a listpack if the members are not sorted. `compact` selects the final encoding.
+    // Load into a tree, which handles unsorted members faster than a listpack. `compact` selects the final encoding.
     let mut zset = ZSetValue::with_hints(usize::MAX, 0, decoder.limits);
     for _ in 0..count {
         let member = decoder.input.string()?;
@@ -76,7 +76,8 @@ fn scores(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<ZSetV
     Ok((count > 0).then_some(zset))
 }
 
-/// Decodes a value that is one listpack or ziplist. `what` is the error if it is damaged.
+/// Decodes a sorted set stored as a single listpack or ziplist. `what` is the error message to use if the data is
+/// corrupt.
 fn zset_of(
     decoder: &mut Decoder<'_, impl Read>,
     kind: u8,

@@ -7,7 +7,7 @@ use keyspace::table::Item;
 use protocol::{Slot, slot_of};
 use store::lazyfree::{deletion, drop_entry};
 
-/// The maximum number of keys in a DEL that FLUSHSLOT logs.
+/// The maximum number of keys in each DEL or UNLINK that FLUSHSLOT propagates.
 const KEYS_PER_DELETION: usize = 1024;
 
 pub(super) fn keyslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -44,7 +44,8 @@ pub(super) fn getkeysinslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResu
     Ok(())
 }
 
-/// CLUSTER FLUSHSLOT: deletes the keys of a slot in all databases. It is logged as DEL or UNLINK, which all replicas know.
+/// CLUSTER FLUSHSLOT: deletes a slot's keys from all databases. It is propagated as DEL or UNLINK, because not every
+/// replica supports FLUSHSLOT.
 pub(super) fn flushslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     require_cluster(cx)?;
     at_most(cx, args, 2)?;

@@ -29,8 +29,8 @@ pub(super) fn settled_for_reading<'a>(cx: &mut Cx<'a>) -> Result<&'a Cluster, Re
     Ok(cluster)
 }
 
-/// Runs `f` on the cluster state machine and applies what it decides. A new role, for example, takes effect
-/// before the reply is sent.
+/// Runs `f` on the cluster state machine and applies the resulting decisions, so that a role change, for example, takes
+/// effect before the reply is sent.
 pub(super) fn step<R>(
     cx: &mut Cx<'_>,
     cluster: &Cluster,

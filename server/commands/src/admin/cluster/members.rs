@@ -1,4 +1,4 @@
-//! The subcommands that change the nodes of the cluster, their roles and their epochs.
+//! CLUSTER subcommands that change cluster membership, node roles and epochs.
 
 use super::arguments::at_most;
 use super::machine::{reply_ok, require_cluster, settled_for_change, step};
@@ -104,15 +104,15 @@ pub(super) fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     reply_ok(cx, result)
 }
 
-/// Handles CLUSTER FAILOVER FORCE REPLICAID, which a Valkey master sends to all replicas when it shuts down. Only the
-/// named replica acts on it. It has no effect when replayed from the AOF.
+/// Handles CLUSTER FAILOVER FORCE REPLICAID, which a Valkey master sends to all replicas when shutting down. Only the
+/// named replica starts a failover. The command is ignored during AOF replay.
 fn follow_failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let named = (args.flag("FORCE") && args.flag("REPLICAID")).then(|| args.next_opt()).flatten();
     if cx.session.is(SessionFlags::MASTER)
         && let Ok(cluster) = require_cluster(cx)
         && named.and_then(NodeId::parse) == Some(cluster.view(|machine| machine.my_id()))
     {
-        // An error is harmless: the replication stream is still valid, and a normal failover will follow.
+        // Ignore errors: the replication stream is still valid, and an automatic failover will follow.
         let _ = cluster.with(|machine, bus| machine.failover(bus, FailoverMode::Force));
     }
     cx.reply.ok();

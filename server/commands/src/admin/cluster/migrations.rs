@@ -216,7 +216,7 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
     Ok(())
 }
 
-/// CLUSTER MIGRATION.
+/// CLUSTER MIGRATION: Redis' interface for starting, canceling and listing atomic slot migrations.
 pub(super) fn migration(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let migrations = migrations(cx)?;
     if args.flag("IMPORT") {

@@ -4,7 +4,7 @@
 //! valid only for the hash tables of the process identified by `origin`. Any other process restarts the scan of that
 //! slot.
 //!
-//! A slot that is being migrated is scanned first on its source, and then on its target. So no key is missed.
+//! A slot that is being migrated is scanned first on the source node and then on the target, so that no key is missed.
 
 use super::arguments::slot;
 use super::machine::require_cluster;
@@ -16,7 +16,7 @@ use config::Identity;
 use protocol::number::parse_i64;
 use protocol::{ArgVec, SLOT_COUNT, Slot, tags};
 
-/// The origin of a cursor at the beginning of a slot.
+/// The `origin` of a cursor that points to the start of a slot, and is therefore valid in any process.
 const NO_ORIGIN: &[u8] = b"0";
 /// Length of the run ID prefix that identifies this process in a mid-slot cursor.
 const ORIGIN_LEN: usize = 8;
@@ -24,7 +24,7 @@ const ORIGIN_LEN: usize = 8;
 /// target.
 const ON_TARGET: &[u8] = b">";
 
-/// Where a scan continues.
+/// A parsed cursor: the point at which a scan resumes.
 #[derive(Clone, Copy)]
 struct Cursor {
     slot: Slot,
@@ -87,7 +87,7 @@ fn clusterscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if only.zip(cursor).is_some_and(|(only, cursor)| only != cursor.slot) {
         return Err(ReplyError::fixed("ERR Cursor slot mismatch with SLOT argument"));
     }
-    // The slots that remain. There are none if SLOT and MATCH contradict each other.
+    // Compute the range of slots left to scan. It is empty if SLOT and MATCH select different slots.
     let bounds = [only, options.pattern.and_then(slot_of_pattern)].into_iter().flatten().map(Slot::get);
     let first = bounds.clone().chain(cursor.map(|cursor| cursor.slot.get())).max().unwrap_or(0);
     let last = bounds.min().unwrap_or(SLOT_COUNT as u16 - 1);

@@ -1,4 +1,4 @@
-//! CLUSTER SLOT-STATS: the keys, memory, CPU time and traffic of each slot of this shard.
+//! CLUSTER SLOT-STATS: the key count, memory usage, CPU time and network traffic of each slot in this shard.
 
 use super::arguments::slot;
 use super::machine::require_cluster;
@@ -7,7 +7,8 @@ use config::{Identity, Settings, SlotMetrics};
 use protocol::{SLOT_COUNT, Slot};
 use std::cmp::Reverse;
 
-/// Total number of keys sampled for `memory-bytes` across all slots. The rest is extrapolated.
+/// The number of keys to sample for `memory-bytes`, divided evenly among the slots. Each slot's total is extrapolated
+/// from its sample.
 const MEASURED_KEYS: usize = 16 * SLOT_COUNT;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,7 +21,8 @@ enum Metric {
 }
 
 impl Metric {
-    /// Returns the metrics that are shown, in their order. Valkey has none for memory.
+    /// Returns the metrics to report, in reply order. Memory is omitted when identifying as Valkey, which has no such
+    /// metric.
     fn shown(settings: &Settings) -> Vec<Metric> {
         let has = |metrics| settings.slot_metrics.contains(metrics);
         let all = [
@@ -43,7 +45,7 @@ impl Metric {
         }
     }
 
-    /// Returns the value for each slot.
+    /// Returns this metric's value for each of `slots`.
     fn values(self, cx: &Cx<'_>, slots: &[Slot]) -> Vec<u64> {
         let stats = &cx.server.stats;
         match self {
@@ -104,7 +106,8 @@ impl Order {
         Ok(Order { metric, limit: limit.unwrap_or(SLOT_COUNT), is_descending: is_descending.unwrap_or(true) })
     }
 
-    /// Returns the first slots in this order, and their values. Among equal values, the lower slot comes first.
+    /// Sorts `slots` by the metric, and returns the first `limit` slots with their values. Ties are ordered by
+    /// ascending slot number.
     fn apply(&self, cx: &Cx<'_>, slots: Vec<Slot>) -> (Vec<Slot>, Vec<u64>) {
         let values = self.metric.values(cx, &slots);
         let mut rows: Vec<(Slot, u64)> = slots.into_iter().zip(values).collect();

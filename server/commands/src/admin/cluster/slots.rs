@@ -15,7 +15,7 @@ fn parse_slots(args: &mut Args<'_>) -> Result<Vec<Slot>, ReplyError> {
     args.rest().map(slot).collect()
 }
 
-/// Parses pairs of `start end` and returns all their slots.
+/// Parses `start end` pairs and returns every slot in those inclusive ranges.
 fn parse_slot_ranges(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<Slot>, ReplyError> {
     let pairs = args.pairs().ok_or_else(|| ReplyError::arity(cx.name()))?;
     let mut slots = Vec::new();
@@ -34,7 +34,7 @@ fn parse_slot_ranges(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<Slot>, Repl
     Ok(slots)
 }
 
-/// Like [`parse_slot_ranges`], but refuses a slot that is named twice.
+/// Like [`parse_slot_ranges`], but rejects overlapping ranges.
 pub(super) fn parse_distinct_ranges(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<SlotSet, ReplyError> {
     let mut slots = SlotSet::default();
     match parse_slot_ranges(cx, args)?.into_iter().find(|slot| !slots.insert(*slot)) {
@@ -130,7 +130,7 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         SlotChange::Node(id) => machine.set_slot_node(bus, slot, id, keys),
     });
     result.map_err(refused)?;
-    // Valkey always waits for its replicas.
+    // When identifying as Valkey, wait for replicas even without a TIMEOUT option, as Valkey does.
     let timeout_ms =
         timeout_ms.or((cx.settings.identity == Identity::Valkey).then_some(CONFIRMATION_TIMEOUT_MS));
     let (kinds, known) = cluster.view(|machine| machine.replica_kinds());
@@ -139,8 +139,9 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         ReplicaKinds::WithValkey => true,
         ReplicaKinds::WithOthers => false,
     };
-    // Do not propagate the command if this node has become a replica by giving away its last slot, or while writes are
-    // paused: a failover may be waiting for a replica to reach the end of the write log.
+    // Do not propagate the command if this node has become a replica by giving away its last slot. Do not propagate it
+    // while writes are paused either, because a failover may be waiting for a replica to catch up with the current
+    // replication offset.
     if is_sent && !cx.server.data.is_replica() && !cx.batch.writes_paused {
         send_to_replicas(cx, args.argv().head(if change == SlotChange::Stable { 4 } else { 5 }));
         let online = cx.server.replication.acked_by(0).min(known);
@@ -166,8 +167,8 @@ fn wait_for_confirmation(cx: &mut Cx<'_>, replicas: usize, timeout_ms: i64) -> H
     Ok(())
 }
 
-/// Handles CLUSTER SETSLOT from the master. It is ignored outside cluster mode, and during AOF replay, because
-/// nodes.conf is newer than the AOF.
+/// Handles CLUSTER SETSLOT from the master. The command is ignored outside cluster mode. It is also ignored during AOF
+/// replay, because nodes.conf is newer than the AOF.
 fn follow_setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.session.is(SessionFlags::MASTER)
         && let Ok(cluster) = require_cluster(cx)

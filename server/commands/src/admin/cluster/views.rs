@@ -1,4 +1,4 @@
-//! The subcommands that show the cluster.
+//! Read-only CLUSTER subcommands that report the cluster's topology and state.
 
 use super::machine::{refused, require_cluster, settled_for_reading};
 use crate::common::prelude::*;
@@ -45,7 +45,7 @@ pub(super) fn slots(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Replies with a node as CLUSTER SLOTS shows it: preferred endpoint, port, id, and its other addresses.
+/// Replies with a node's entry in CLUSTER SLOTS: its preferred endpoint, port, ID and a map of additional metadata.
 fn slots_node(cx: &mut Cx<'_>, node: &NodeView) {
     let client = client_kind(cx.session);
     let address = node.for_clients.address(node.address, client);

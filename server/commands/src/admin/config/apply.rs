@@ -47,7 +47,8 @@ pub(super) fn replace(
             failure.name
         ));
         config.replace(proof, old);
-        // `SetDefaultPassword` has not run yet, and running it now would remove passwords added with ACL SETUSER.
+        // Leave `SetDefaultPassword` out of the rollback. It has not run, so there is nothing to undo, and running it
+        // would remove passwords added with ACL SETUSER.
         reactions.remove(&ApplyAction::SetDefaultPassword);
         let _ = perform_all(cx, &reactions, &after, &before);
         return Err(failure);
@@ -75,8 +76,8 @@ fn perform_all(
     Ok(())
 }
 
-/// Compares inodes rather than paths, because the working directory may have been renamed or removed, and another one
-/// created in its place.
+/// Whether `path` is the current working directory. Compares inodes rather than paths, because the working directory
+/// may have been renamed or removed, and another directory created in its place.
 fn is_working_directory(path: &Path) -> bool {
     let id = |path: &Path| path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()));
     id(path) == id(Path::new("."))
@@ -161,7 +162,8 @@ fn change_directory(
     // Check access first, so that the AOF stays enabled if the directory cannot be entered.
     new.dir.join(".").metadata()?;
     if old.appendonly {
-        // The existing AOF stays in the old directory. `switch_aof` creates one in the new directory.
+        // Close the existing AOF and leave it in the old directory. `switch_aof` then creates a new AOF in the new
+        // directory.
         aof.switch_off(proof);
     }
     std::env::set_current_dir(&new.dir)?;

@@ -1,4 +1,4 @@
-//! The format of INFO.
+//! Formats metrics as INFO text.
 
 use crate::metrics::declare::{Group, InfoExposure, Metric, Value, View};
 use os::one_line;

@@ -1,4 +1,4 @@
-//! The reply of COMMAND DOCS.
+//! Builds the reply to COMMAND DOCS.
 
 use super::{reply_statuses, reply_texts, syntax};
 use command_table::Command;

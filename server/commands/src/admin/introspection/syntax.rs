@@ -1,6 +1,6 @@
-//! The arguments of commands, for COMMAND DOCS and the manual. redis-cli shows them as hints.
+//! Parses command argument syntax, for COMMAND DOCS and the manual. redis-cli uses it to show argument hints.
 //!
-//! The `syntax` in a command's row is one line in a notation similar to that of the manual:
+//! Each command declares its arguments in a one-line `syntax` string, in a notation similar to the manual's:
 //!
 //! ```text
 //!  name            an argument of type `string`   name:integer   of another type; `token` is `pure-token`
@@ -19,7 +19,7 @@ pub(super) fn reply(reply: &mut Reply<'_>, line: &'static str) {
     write_all(reply, &arguments_of(line));
 }
 
-/// Parses the `syntax` of a row.
+/// Parses a command's `syntax` string.
 pub fn arguments_of(line: &'static str) -> Vec<Argument> {
     if line.is_empty() { Vec::new() } else { Parser { rest: line }.all(' ') }
 }
@@ -42,7 +42,7 @@ pub struct Argument {
 
 #[derive(PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// A word or a value, with the name of its type.
+    /// A single token or value. Holds the type name, such as `integer` or `pure-token`.
     Plain(&'static str),
     OneOf(Vec<Argument>),
     Block(Vec<Argument>),
@@ -73,7 +73,8 @@ impl Parser {
         after.is_some()
     }
 
-    /// Returns the text up to the first of these characters, or up to the end.
+    /// Consumes and returns the text before the first character that is in `ends`, or all remaining text if there is
+    /// none.
     fn until(&mut self, ends: &[char]) -> &'static str {
         let (taken, rest) = self.rest.split_at(self.rest.find(ends).unwrap_or(self.rest.len()));
         self.rest = rest;

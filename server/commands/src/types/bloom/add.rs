@@ -27,7 +27,7 @@ impl Options {
         Options { capacity: settings.bloom_capacity, error_rate: settings.bloom_error_rate, growth }
     }
 
-    /// Requires: the key does not exist.
+    /// Creates an empty filter at `key`. Requires: the key does not exist.
     fn create(&self, cx: &mut Cx<'_>, key: &[u8]) -> HandlerResult {
         let shape = self.growth.first_shape(self.capacity, self.error_rate);
         let shape = shape.ok_or(ReplyError::fixed("ERR could not create filter"))?;
@@ -142,7 +142,8 @@ enum ReplyShape {
     Array,
 }
 
-/// Adds items until one is refused. Creates a missing filter if there are `options`.
+/// Adds items in order, stopping at the first one that is refused. If the filter does not exist, creates it from
+/// `options`, or fails if `options` is `None`.
 fn add_items(
     cx: &mut Cx<'_>,
     key: &[u8],

@@ -1,4 +1,4 @@
-//! Bloom filter commands. This file has the read-only ones.
+//! Bloom filter commands. The commands that query a filter are in this file.
 
 mod add;
 mod chunks;

@@ -1,4 +1,5 @@
-//! HSETEX, HGETEX and HGETDEL, which write or read fields, and change their expiry or remove them in the same step.
+//! HSETEX, HGETEX and HGETDEL. Each writes or reads hash fields and, in the same step, changes their expiry or deletes
+//! them.
 
 use super::reply_field;
 use super::syntax::{FieldCommand, FieldCommandArgs, INVALID_COUNT, only_fields};
@@ -10,7 +11,8 @@ use protocol::{ArgVec, Argv};
 use store::ChangedFields;
 
 impl FieldCommandArgs<'_> {
-    /// Whether the conditions of HSETEX hold. The hash is empty if it has just been created.
+    /// Whether HSETEX's NX, XX, FNX and FXX conditions are met. An empty `hash` means that the key did not exist before
+    /// this command.
     fn allow(&self, hash: &HashValue) -> bool {
         let all_are = |present| self.fields.pairs().all(|(name, _)| hash.contains(name) == present);
         self.key_must_exist.is_none_or(|must_exist| must_exist != hash.is_empty())
@@ -66,12 +68,12 @@ fn end_with_past_time(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>) {
     if cx.settings.identity == Identity::Valkey {
         cx.keys.field_event("hexpire", key, names.as_argv().iter());
     }
-    // HSETEX has counted its changes already.
+    // Count the fields as expired, but report 0 changes below, because `hsetex` has already counted them.
     cx.server.stats.expiry.count_fields(pairs.len() / 2);
     publish_expired::<HashValue>(cx, key, 0, names.as_argv().iter());
 }
 
-/// Logs HSET, and then the expiry of the fields, which HSET removes.
+/// Propagates HSETEX as an HSET, followed by commands that set the field TTLs, because HSET clears them.
 fn log_hsetex(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>, expiry: Expiry) {
     if !cx.keys.is_logged() {
         return;
@@ -92,7 +94,7 @@ fn log_hsetex(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>, expiry: Expiry) {
 }
 
 /// Replies with the value of each field, and then calls `change` if the field exists. Returns the fields for which
-/// `change` has returned true.
+/// `change` returned true.
 fn reply_and_change<'f>(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -121,7 +123,7 @@ fn hgetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let FieldCommandArgs { expiry, fields, .. } = FieldCommandArgs::parse(cx, key, args, FieldCommand::Get)?;
     if cx.settings.identity == Identity::Valkey {
-        // Valkey counts a hit or a miss.
+        // Look up the key only to count a keyspace hit or miss, as Valkey does.
         cx.keys.is_found(key);
     }
     let removes = matches!(expiry, Expiry::At(at_ms) if is_past(cx, at_ms));

@@ -181,7 +181,7 @@ fn hincrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.keys.get_or_create_timed::<HashValue>(key, [field])?.update(field, &text, &cx.settings.limits);
     cx.keys.changed_fields(1, key, "hincrbyfloat", [field]);
     cx.keys.rewrite(&[b"HSET", key, field, &text]);
-    // HINCRBYFLOAT keeps the expiry of the field, but the HSET in the log removes it.
+    // HINCRBYFLOAT keeps the field's TTL, but the propagated HSET clears it, so propagate the TTL as well.
     let expires_at = cx.keys.held_typed::<HashValue>(key).and_then(|hash| hash.expires_at(field));
     if let Some(at_ms) = expires_at {
         super::timed::log_times::<HashValue>(cx, key, at_ms, 1, |_| field);

@@ -5,9 +5,9 @@
 //!
 //! | | Redis | Valkey |
 //! |---|---|---|
-//! | place of the options | before or after the fields | before the fields |
-//! | an option of HSETEX or HGETEX is repeated | an error | the last one counts |
-//! | a wrong type is reported | before other errors, except by HSETEX | after errors of syntax |
+//! | position of the options | before or after the fields | before the fields |
+//! | a repeated HSETEX or HGETEX option | an error | the last one wins |
+//! | WRONGTYPE is reported | before other errors, except by HSETEX | after syntax errors |
 //! | a time after [`EXPIRY_MAX_MS`] | an error | accepted |
 
 use crate::common::expiry::{Expiry, ExpiryConditions, ExpiryOption, ExpiryUnit};
@@ -17,14 +17,14 @@ use crate::types::timed::ExpireArgs;
 use protocol::Argv;
 use protocol::number::parse_i64;
 
-/// The latest expiry of a field that Redis accepts. It stores 48 bits, of which it reserves two.
+/// The latest field expiry time that Redis accepts. Redis stores the time in 48 bits, two of which are reserved.
 const EXPIRY_MAX_MS: i64 = (1 << 46) - 1;
 
 const FIELDS_MISSING: ReplyError =
     ReplyError::fixed("ERR Mandatory argument FIELDS is missing or not at the right position");
 const COUNT_MISMATCH: ReplyError =
     ReplyError::fixed("ERR The `numfields` parameter must match the number of arguments");
-/// The error that Valkey returns in both cases above.
+/// The error that Valkey returns in place of both `FIELDS_MISSING` and `COUNT_MISMATCH`.
 pub(crate) const INVALID_COUNT: ReplyError =
     ReplyError::fixed("ERR numfields should be greater than 0 and match the provided number of fields");
 
@@ -40,7 +40,7 @@ fn unless_wrong_type(cx: &mut Cx<'_>, key: &[u8], error: ReplyError) -> ReplyErr
     if is_other_type { ReplyError::WRONG_TYPE } else { error }
 }
 
-/// Converts the argument for the expiry of a field to an absolute time.
+/// Converts a field expiry argument to a Unix time in milliseconds.
 pub(crate) fn at_ms(cx: &Cx<'_>, unit: ExpiryUnit, text: &[u8]) -> Result<i64, ReplyError> {
     let time = parse_i64(text).ok_or(ReplyError::NOT_INTEGER)?;
     match unit.absolute_ms(time, cx.now_ms) {
@@ -71,7 +71,8 @@ fn fields_to_end<'a>(
     len.filter(|&len| len > 0 && len == args.left()).and_then(|len| args.take(len)).ok_or(mismatch)
 }
 
-/// Parses `FIELDS numfields field …` of a command without options. `mismatch` is Valkey's error for a wrong number.
+/// Parses `FIELDS numfields field …` for a command that takes no options. Under Valkey's rules, `mismatch` is returned
+/// if `numfields` is wrong.
 pub(crate) fn only_fields<'a>(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -107,7 +108,8 @@ impl<'a> ExpireArgs<'a> {
         }
     }
 
-    /// The errors match Redis 7.4, which accepts a single condition before the fields.
+    /// Parses the arguments by Redis' rules. The errors match Redis 7.4, which accepts a single condition before the
+    /// fields.
     fn parse_as_redis(cx: &Cx<'_>, mut args: Args<'a>, unit: ExpiryUnit) -> Result<Self, ReplyError> {
         let at_ms = at_ms(cx, unit, args.bytes()?)?;
         let mut conditions = ExpiryConditions::default();
@@ -149,12 +151,12 @@ impl FieldCommand {
         if self == FieldCommand::Set { 2 } else { 1 }
     }
 
-    /// Returns what happens to the expiry of the fields without an option.
+    /// Returns the command's effect on field TTLs when no expiry option is given.
     fn usual_expiry(self) -> Expiry {
         if self == FieldCommand::Set { Expiry::Remove } else { Expiry::Keep }
     }
 
-    /// Returns the option for the opposite of [`FieldCommand::usual_expiry`].
+    /// Returns the keyword that selects the opposite of [`FieldCommand::usual_expiry`].
     fn opposite(self) -> &'static str {
         if self == FieldCommand::Set { "KEEPTTL" } else { "PERSIST" }
     }
@@ -167,11 +169,12 @@ pub(crate) struct FieldCommandArgs<'a> {
     /// True for FXX, false for FNX.
     pub fields_must_exist: Option<bool>,
     pub expiry: Expiry,
-    /// For HSETEX, each field is followed by its value.
+    /// The field names. For HSETEX, each name is followed by its value.
     pub fields: Argv<'a>,
 }
 
-/// Returns true for FXX and false for FNX, unless the other one was given `earlier`.
+/// Parses FXX as true and FNX as false. Returns `None` for any other word, or if the option conflicts with the
+/// `earlier` one.
 fn existence_of_fields(word: &[u8], earlier: Option<bool>) -> Option<bool> {
     let [b'F' | b'f', rest @ ..] = word else { return None };
     existence(rest, earlier)
@@ -258,7 +261,8 @@ impl<'a> FieldCommandArgs<'a> {
             ExpiryOption::Opposite => access.usual_expiry().opposite(),
             ExpiryOption::Time(unit, time) => match at_ms(cx, unit, time) {
                 Ok(at_ms) => Expiry::At(at_ms),
-                // If the NX or XX condition fails, the command does nothing, and Valkey does not validate the time.
+                // Ignore an invalid time if the NX or XX condition fails: the command then does nothing, and Valkey
+                // does not validate the time.
                 Err(_) if key_must_exist.is_some_and(|must| must != cx.keys.exists(key)) => Expiry::Keep,
                 Err(error) => return Err(unless_wrong_type(cx, key, error)),
             },

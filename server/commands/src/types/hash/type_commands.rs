@@ -14,7 +14,7 @@ impl TypeCommands for HashValue {
     const DIGEST_NUMBER: u32 = 4;
 
     fn encoding_for(&self, identity: Identity) -> &'static str {
-        // Valkey has no compact encoding for fields that expire.
+        // When identifying as Valkey, report `hashtable`: Valkey has no compact encoding for hashes with field TTLs.
         if self.expires() && identity == Identity::Valkey { "hashtable" } else { self.encoding_name() }
     }
 

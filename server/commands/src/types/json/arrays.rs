@@ -32,7 +32,7 @@ fn arrinsert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     insert(cx, key, path, Some(index), args, "json.arrinsert")
 }
 
-/// Inserts the remaining arguments before an index, or else at the end.
+/// Inserts the remaining arguments before `index`, or appends them if `index` is `None`.
 fn insert(
     cx: &mut Cx<'_>,
     key: &[u8],

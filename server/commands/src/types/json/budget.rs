@@ -11,7 +11,7 @@ pub(super) fn of(cx: &Cx<'_>) -> Budget {
     if cx.session.must_obey() { Budget::unlimited() } else { Budget::default() }
 }
 
-/// The budget of a multi-key command. Repeating a key does not increase it.
+/// The budget of a multi-key command. Each document adds to the budget only once, even if its key is repeated.
 pub(super) struct MultiKeyBudget<'k> {
     pub budget: Budget,
     seen: HashSet<&'k [u8]>,

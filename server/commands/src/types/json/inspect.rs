@@ -232,7 +232,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
     .syntax("key:key path value [range{start:integer [stop:integer]}]"),
     row::json("json.debug", -2, flags!(READONLY), debug)
-        // Redis declares no key for this command, so clients send it to any node.
+        // Declare the key, although Redis does not. Clients that follow Redis may send this command to any node.
         .keys(&[KeySpec::keyword("MEMORY", 1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
         .summary("Returns the memory usage of the JSON values at a path.")

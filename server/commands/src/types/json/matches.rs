@@ -14,10 +14,11 @@ pub(super) struct Change<'a> {
     pub applies_to: fn(View<'_>) -> bool,
     /// The number of bytes by which each match grows.
     pub added_bytes: usize,
-    /// The change appends to strings. It may have to copy each string, and can only fail on the first match, so it
-    /// needs no rollback.
+    /// Whether the change appends to strings, which may require copying each string. An append can fail only on the
+    /// first match, so it needs no rollback.
     pub appends_text: bool,
-    /// The change moves elements, so the matches are changed in [`Location::change_order`].
+    /// Whether the change shifts array elements. If so, matches are processed in [`Location::change_order`], so that
+    /// the remaining locations stay valid.
     pub moves_elements: bool,
 }
 
@@ -34,9 +35,9 @@ impl<'a> Change<'a> {
         Change { key, path, applies_to, added_bytes: 0, appends_text: false, moves_elements: false }
     }
 
-    /// Calls `change` for each match that it applies to. If a call fails, the document stays as it was.
+    /// Calls `change` for each match accepted by `applies_to`. If any call fails, the document is left unchanged.
     ///
-    /// Requires: a call that fails has not changed its value.
+    /// Requires: `change` does not modify the value when it returns an error.
     pub(super) fn run<R>(
         &self,
         cx: &mut Cx<'_>,
@@ -78,7 +79,7 @@ impl<'a> Change<'a> {
         outcome.map(|()| Results { all, last: order.last().copied(), is_legacy: path.is_legacy() })
     }
 
-    /// Counts the change and publishes the event, if the command has applied to a match.
+    /// Counts the change and publishes the keyspace event, if the change was applied to at least one match.
     pub(super) fn announce<R>(&self, cx: &mut Cx<'_>, results: &Results<R>, event: &str) {
         cx.keys.changed_by(results.last.is_some().into(), self.key, EventClasses::MODULE, event);
     }

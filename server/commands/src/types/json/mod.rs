@@ -27,7 +27,8 @@ use protocol::number::parse_i64;
 use std::fmt::Display;
 use store::Keys;
 
-/// Even length and type queries need `ACCESS`, because a path filter can test any value.
+/// The key spec for read commands. Even length and type queries need `ACCESS`, because a path filter can test any
+/// value.
 const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO | ACCESS))];
 const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | UPDATE))];
 /// The key spec for write commands whose reply reveals the old or the new value.
@@ -49,7 +50,7 @@ fn error(error: impl Display) -> ReplyError {
     ReplyError::new(error.to_string())
 }
 
-/// Parses a JSON value, for commands that prefix its syntax errors with `ERR`.
+/// Parses a JSON argument, and adds the `ERR` prefix that some commands put on syntax errors.
 fn operand(text: &[u8]) -> Result<json::Value, ReplyError> {
     json::Value::parse(text).map_err(|reason| match reason {
         json::ParseError::NotUtf8(_) => error(reason),

@@ -11,7 +11,7 @@ const MAY_BE_KEPT: ReplyError = ReplyError::fixed(
     "ERR this JSON.DEL empties a document, and it is unknown whether the server that logged it kept or deleted the key",
 );
 
-/// As in Redis 8.8, a document whose root loses its last child is deleted.
+/// Implements JSON.DEL. As in Redis 8.8, removing the root's last child deletes the key.
 fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let path = args.next_opt().unwrap_or(ROOT);
@@ -32,8 +32,9 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             let mut locations = path.locate(root, budget.with(root)).map_err(error)?;
             Location::keep_outermost(&mut locations);
             if is_in_doubt && Location::empty_the_root(&locations, root) {
-                // It is unknown whether the server that logged this command deleted the emptied key. A replica fails
-                // here, because a full sync gives it the right result. AOF replay can only record the ambiguity.
+                // It is unknown whether the server that logged this command deleted the emptied key. On a replica, fail
+                // the command, so that a full sync can fetch the correct result. AOF replay has no such fallback, and
+                // can only record the ambiguity.
                 if !is_from_file {
                     return Err(MAY_BE_KEPT);
                 }

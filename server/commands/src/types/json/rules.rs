@@ -1,10 +1,11 @@
-//! Chooses Redis' or Valkey's [`JsonSemantics`] for each JSON command, and logs writes so that replicas and the AOF reproduce
-//! the same document. A [`SemanticsMark`] records the rules in the letter case of a logged command's name.
+//! Chooses Redis' or Valkey's [`JsonSemantics`] for each JSON command, and logs writes so that replicas and the AOF
+//! reproduce the same document. A logged command can carry a *mark* ([`SemanticsMark`]): the letter case of its name
+//! encodes which semantics it ran with.
 //!
-//! | command source | rules are chosen by |
+//! | command source | semantics are chosen by |
 //! |---|---|
-//! | a client | `server-identity`. Redis-only features always follow Redis' rules |
-//! | the master, the AOF, a slot migration | the command's [`SemanticsMark`], or else the server that logged it |
+//! | a client | `server-identity`, except that Redis-only features always use Redis' semantics |
+//! | the master, the AOF, a slot migration | the command's mark or, if unmarked, the server that logged it |
 
 use super::valkey::{self, Parser, ValkeyBehavior};
 use crate::common::prelude::*;
@@ -26,7 +27,7 @@ fn of_clients(cx: &Cx<'_>, argv: Argv<'_>) -> JsonSemantics {
     }
 }
 
-/// Runs a command that reads.
+/// Runs a read-only command with the handler for the applicable semantics.
 pub(super) fn read(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
@@ -57,7 +58,8 @@ pub(super) fn writer(cx: &Cx<'_>, name: &[u8]) -> JsonWriteOrigin {
     if mark_of(cx, name).is_some() { JsonWriteOrigin::Balas } else { cx.session.json_writer() }
 }
 
-/// Runs a command that writes. `parse` reads its arguments as Valkey does.
+/// Runs a write command with the applicable semantics. `in_redis` is the handler for Redis' semantics, and `parse`
+/// parses the arguments for Valkey's.
 pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, parse: Parser) -> HandlerResult {
     let argv = args.argv();
     let is_logged_write = cx.session.must_obey();
@@ -94,7 +96,8 @@ pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, par
     result
 }
 
-/// Runs a write with Redis' rules. Also returns the mark that it needs in the log, if any.
+/// Runs a write with Redis' semantics. Returns the mark that the logged command needs, if any, and the handler's
+/// result.
 fn write_as_redis(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
@@ -144,7 +147,8 @@ pub(super) fn log_marked(cx: &mut Cx<'_>, mark: SemanticsMark, argv: Argv<'_>) {
     cx.keys.rewrite_with(&[&name], argv.tail(1));
 }
 
-/// Logs the whole state of a key instead of the running command, in a form that means the same in every server.
+/// Logs the key's entire document, or its deletion, in place of the running command. Redis, Valkey and Balas all replay
+/// this form identically.
 pub(super) fn log_document(cx: &mut Cx<'_>, rules: JsonSemantics, key: &[u8]) {
     let Some(text) = cx.keys.held_typed::<JsonValue>(key).map(|document| document.to_text()) else {
         return cx.keys.rewrite(&[b"DEL", key]);

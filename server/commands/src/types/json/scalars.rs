@@ -50,7 +50,8 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
     Ok(())
 }
 
-/// Whether a non-finite result must be reported as an overflow. Redis does that in arrays that it stores as doubles.
+/// Whether a non-finite result must be reported as an overflow. Redis reports an overflow if the number is in an array
+/// stored as doubles.
 fn is_overflow(cx: &mut Cx<'_>, key: &[u8], location: &Location) -> bool {
     let document = cx.keys.find_typed::<JsonValue>(key).ok().flatten();
     document.is_some_and(|document| document.root().is_among_doubles(location))
@@ -91,7 +92,7 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    // The path is optional only in Valkey.
+    // Require the path. The declared arity allows omitting it only because it is optional in Valkey.
     if args.left() != 2 {
         return Err(ReplyError::arity("json.toggle"));
     }

@@ -142,8 +142,8 @@ fn copied_bytes(target: &Target, value: &Value) -> usize {
     further_places(target).len().saturating_mul(value.memory_bytes())
 }
 
-/// Returns the size of the values replaced at all matches but the first. It is capped at the document's size, because a
-/// path can match a value many times.
+/// Returns the total size of the values replaced at all matches but the first. The total is capped at the document's
+/// size, because a path can match the same value many times.
 fn replaced_bytes(root: &Value, target: &Target) -> usize {
     let old = further_places(target).iter().filter_map(|location| root.at(location));
     old.map(View::memory_bytes).sum::<usize>().min(root.memory_bytes())
@@ -161,7 +161,7 @@ pub(super) fn replace_root(root: &mut Value, new: Value) {
     }
 }
 
-/// Where a value of JSON.MSET goes.
+/// The destination of one JSON.MSET value.
 enum MsetTarget {
     Root,
     Within(Target),

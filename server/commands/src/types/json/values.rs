@@ -1,4 +1,4 @@
-//! The forms in which a reply can contain a JSON value.
+//! Writes JSON values to a reply in each of the supported formats.
 
 use crate::common::score;
 use json::{Format, Number, Output, Selection, View};
@@ -9,9 +9,9 @@ use protocol::{Reply, ReplyError};
 pub(super) enum ReplyFormat {
     /// JSON text.
     Text,
-    /// EXPAND1: text for strings and containers, and otherwise as [`ReplyFormat::Native`].
+    /// EXPAND1: JSON text for strings, arrays and objects, and native RESP3 types for all other values.
     NativeScalars,
-    /// EXPAND: the types of RESP3.
+    /// EXPAND: native RESP3 types for all values.
     Native,
 }
 

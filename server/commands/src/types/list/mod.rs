@@ -89,7 +89,7 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
     Ok(())
 }
 
-/// Replies with up to `count` elements from one end, and removes them. Returns how many.
+/// Pops up to `count` elements from one end and replies with them. Returns the number of elements popped.
 pub(super) fn pop_many(
     list: &mut ListValue,
     end: End,
@@ -106,8 +106,8 @@ pub(super) fn pop_many(
             list.trim(count as i64, -1, limits);
         }
         End::Tail => {
-            // `trim` takes the last index to keep, and -1 means the last element: it cannot express "keep
-            // nothing".
+            // Popping every element is a special case: the last index to keep would be -1, which `trim` interprets as
+            // the end of the list.
             if count == len {
                 list.trim(len as i64, -1, limits);
             } else {
@@ -118,7 +118,7 @@ pub(super) fn pop_many(
     count
 }
 
-/// Returns the indices of up to `count` elements at one end of a list of `len`.
+/// Returns the indices of up to `count` elements at one end of a list of length `len`.
 fn outermost(end: End, count: usize, len: usize) -> Range<usize> {
     if end == End::Head { 0..count.min(len) } else { len.saturating_sub(count)..len }
 }
@@ -175,7 +175,7 @@ pub(super) fn move_element(
         return Ok(());
     };
     cx.keys.find_typed::<ListValue>(to)?;
-    // As in Redis, clients are notified about the destination first.
+    // Record the write to the destination first, so that clients are notified in the same order as in Redis.
     cx.keys.note_write(cx.keys.db(), to);
     let Some(moved) = cx.keys.typed_mut::<ListValue>(from)?.and_then(|mut list| list.pop(from_end, limits))
     else {
@@ -334,7 +334,7 @@ impl LposOptions {
         Ok(options)
     }
 
-    /// Returns the indices of the matches, in the order of the search.
+    /// Returns the indices of the matches, in the order in which they were found.
     fn run(&self, list: &ListValue, value: &[u8]) -> Vec<usize> {
         let all = |n: usize| if n == 0 { usize::MAX } else { n };
         let from = if self.rank > 0 { End::Head } else { End::Tail };

@@ -7,12 +7,12 @@ use crate::exec::wait::{must_queue, wait};
 use keyspace::types::list::{End, ListValue};
 use session::BlockedOn;
 
-/// `[<COUNT n | EXACTLY n> <OBO | BULK>]`.
+/// The number and order of the elements to move, parsed from `[<COUNT n | EXACTLY n> <OBO | BULK>]`.
 struct MoveCount {
     least: usize,
     most: usize,
-    /// True for BULK, which preserves the elements' order. With OBO, they are pushed in the order in which they are
-    /// popped.
+    /// True for BULK, which preserves the elements' order. False for OBO (one by one), which pushes them in the order
+    /// in which they are popped.
     keeps_order: bool,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Move<'a> {
         Ok(cx.keys.find_typed::<ListValue>(self.from)?.is_some_and(|list| list.len() >= amount.least))
     }
 
-    /// Replies with the moved elements, in their new order.
+    /// Moves the elements, and replies with them in the order in which they appear in the destination.
     fn run(&self, cx: &mut Cx<'_>, amount: &MoveCount) -> HandlerResult {
         let &Move { from, to, from_end, to_end } = self;
         let limits = &cx.settings.limits;

@@ -6,7 +6,8 @@ use crate::common::{count_to_pop, deadline_ms, keys_to_pop};
 use keyspace::types::list::{End, ListValue};
 use session::BlockedOn;
 
-/// Returns the first key that has an element, unless other clients have been waiting for it.
+/// Returns the first key that holds a non-empty list, skipping keys for which other blocked clients must be served
+/// first.
 fn first_ready<'k>(cx: &mut Cx<'_>, keys: &[&'k [u8]]) -> Result<Option<&'k [u8]>, ReplyError> {
     for &key in keys {
         if cx.keys.find_typed::<ListValue>(key)?.is_some()
@@ -18,8 +19,8 @@ fn first_ready<'k>(cx: &mut Cx<'_>, keys: &[&'k [u8]]) -> Result<Option<&'k [u8]
     Ok(None)
 }
 
-/// Blocks the client until one of the keys has an element. If the command must not block, replies as after a
-/// timeout.
+/// Blocks the client until one of the keys has an element. If blocking is not allowed, replies immediately as if the
+/// timeout had expired.
 fn wait_for_any(cx: &mut Cx<'_>, keys: &[&[u8]], deadline_ms: Option<i64>) {
     if !cx.may_wait() {
         return cx.reply.null_array();

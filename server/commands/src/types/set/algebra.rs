@@ -90,8 +90,8 @@ fn select<'k>(
     }
 }
 
-/// The maximum number of sets that are deduplicated by looking members up in the preceding sets. With more, it is
-/// faster to build the union.
+/// The maximum number of sets for which `unite` finds duplicates by looking each member up in the preceding sets. With
+/// more sets, it is faster to build the union as a new set.
 const FEW_SETS: usize = 3;
 
 /// Calls `show` once for each member that is in any of the sets.
@@ -101,7 +101,7 @@ fn unite(sets: &[Option<LiveMembers<'_>>], limits: &Limits, mut show: impl FnMut
         return union_of(&sets, limits).iter().for_each(show);
     }
     let mut seen: Vec<LiveMembers<'_>> = Vec::new();
-    // The members of the first set are not looked up in any other one, so the largest set comes first.
+    // Put the largest set first, because the first set's members need no lookups.
     sets.sort_by_key(|set| std::cmp::Reverse(set.len()));
     for set in sets {
         for member in set.iter() {
@@ -134,8 +134,8 @@ enum Operation {
 type Expiries = foldhash::HashMap<Vec<u8>, i64>;
 
 impl Operation {
-    /// Returns the expiry that each member of the result inherits: the latest for a union, and otherwise the earliest.
-    /// Having no expiry counts as the latest.
+    /// Returns the expiry time that each member of the result inherits from the input sets: the latest for a union, and
+    /// otherwise the earliest. A member without a TTL is treated as expiring last.
     fn expiries(self, result: &SetValue, sets: &[Option<LiveMembers<'_>>]) -> Expiries {
         let choose = if matches!(self, Operation::Unite) { i64::max } else { i64::min };
         let mut expiries = Expiries::default();
@@ -176,7 +176,7 @@ impl Operation {
         }
     }
 
-    /// Counts the members of the result, and stops at `limit`, which is not 0.
+    /// Counts the members of the result, up to `limit`. Requires: `limit` is not 0.
     fn count_up_to(self, limit: usize, sets: &[Option<LiveMembers<'_>>]) -> usize {
         match self {
             Operation::Unite => {

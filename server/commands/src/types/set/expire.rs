@@ -23,8 +23,8 @@ impl FieldExpiryCommands for SetValue {
     const REMOVE: Action = Action { command: b"SREM", event: "srem" };
 }
 
-/// Parses the remaining arguments, and returns the list in `MEMBERS nummembers member …`. Calls `option` at every other
-/// argument, to consume the options that it recognizes.
+/// Parses the remaining arguments, and returns the list in `MEMBERS nummembers member …`. For arguments outside that
+/// clause, calls `option`, which consumes the options that it recognizes.
 fn members<'a>(
     args: &mut Args<'a>,
     mut option: impl FnMut(&mut Args<'a>) -> HandlerResult,
@@ -113,7 +113,8 @@ fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Adds members, and logs SADD and their expiry. Returns how many are new or were given another expiry.
+/// Adds members, and propagates the change as SADD followed by any expiry update. Returns the number of members that
+/// were added or had their expiry set or removed.
 fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result<usize, ReplyError> {
     let limits = &cx.settings.limits;
     let mut changes = 0;

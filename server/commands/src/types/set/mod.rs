@@ -13,7 +13,7 @@ use keyspace::types::ExpiringFields;
 use keyspace::types::set::SetValue;
 use protocol::Argv;
 
-/// Logs SADD or SREM for any number of members, instead of the command.
+/// Propagates `command` (SADD or SREM) in place of the running command, splitting `members` into batches.
 fn log_members(cx: &mut Cx<'_>, command: &[u8], key: &[u8], members: &[Vec<u8>]) {
     const MEMBERS_PER_COMMAND: usize = 1024;
     for part in members.chunks(MEMBERS_PER_COMMAND) {

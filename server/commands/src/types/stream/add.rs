@@ -56,7 +56,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Reads `[~|=]`. The threshold is the next argument.
+    /// Consumes an optional `~` or `=`, and returns `args` positioned at the threshold.
     fn threshold<'b>(&mut self, args: &'b mut Args<'a>) -> Result<&'b mut Args<'a>, ReplyError> {
         if self.to.is_some() {
             return Err(ReplyError::fixed(
@@ -71,8 +71,8 @@ impl<'a> Options<'a> {
         Ok(args)
     }
 
-    /// Returns how to trim. `obeyed` means that the command comes from the master or the AOF: its threshold
-    /// is exact, so no limit applies.
+    /// Validates the trimming options and returns the trim to perform, if any. `obeyed` means that the command comes
+    /// from the master or the AOF. Such a command has an exact threshold, so LIMIT is ignored.
     fn trim(&self, is_add: bool, obeyed: bool, limits: &Limits) -> Result<Option<Trim>, ReplyError> {
         let refuse = |text| Err(ReplyError::fixed(text));
         if self.to.is_none() && self.limit.is_some_and(|limit| limit > 0) {
@@ -167,7 +167,8 @@ fn xadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// XADD with IDMP, IDMPAUTO, KEEPREF, DELREF or ACKED. Each of its effects is logged as a command of its own.
+/// Runs an XADD that has IDMP, IDMPAUTO, KEEPREF, DELREF or ACKED. Each of its effects is propagated as a separate
+/// command.
 #[inline(never)]
 fn add_with_options(
     cx: &mut Cx<'_>,
@@ -189,8 +190,8 @@ fn add_with_options(
     };
     if let Some(message) = message.filter(|_| entry.id == NewId::Auto && !is_new) {
         let known = stream.idempotency().and_then(|records| records.find(message));
-        // Treat a message with the ID `*` from a master or an AOF as a duplicate, even if its idempotency record has
-        // already expired on this node.
+        // A propagated XADD that added an entry has an explicit ID, so a `*` from the master or the AOF indicates a
+        // duplicate, even if the idempotency record has already expired on this node.
         if known.is_some() || cx.session.must_obey() {
             stream.idempotency_mut().count_duplicate();
             report_duplicate(cx, key, message, known);
@@ -233,8 +234,8 @@ fn report_duplicate(cx: &mut Cx<'_>, key: &[u8], message: Message<'_>, entry: Op
     report_change(cx, key);
     let Some(entry) = entry else { return cx.reply.null() };
     reply_id(&mut cx.reply, entry);
-    // A WAIT after a duplicate must wait until the original entry is replicated. Logging the duplicate gives the client
-    // an offset after that entry to wait for.
+    // Propagate the duplicate to advance the client's replication offset past the original entry. A subsequent WAIT
+    // then waits until that entry is replicated.
     log::wrapped(cx, key, |log| log.count_duplicate(message, entry));
 }
 
@@ -257,7 +258,7 @@ fn state_error(error: impl std::fmt::Display) -> ReplyError {
     stream_error(error).with_kind(ErrorKind::State)
 }
 
-/// Fails because an entry was not added. Removes the stream if it was created for the entry.
+/// Returns the error for a failed append, after removing the stream if this command has just created it.
 fn refuse(cx: &mut Cx<'_>, key: &[u8], is_new: bool, error: AppendError) -> HandlerResult {
     if is_new {
         cx.keys.remove(key);
@@ -272,7 +273,8 @@ fn trim_with(stream: &mut StreamValue, trim: &Trim, references: ReferencePolicy)
     }
 }
 
-/// Logs the command with some arguments replaced, so that it has the same result when it runs again.
+/// Propagates the command with some arguments replaced, so that replaying it is deterministic. Each replacement is an
+/// argument index and its new text, or `None` to keep the argument.
 fn log_exactly(cx: &mut Cx<'_>, args: &Args<'_>, replacements: &[(usize, Option<&str>)]) {
     if !cx.keys.is_logged() || replacements.iter().all(|(_, text)| text.is_none()) {
         return;

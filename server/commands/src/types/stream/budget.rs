@@ -1,4 +1,4 @@
-//! `ReplyBudget`: the limits of the reply to XREAD and XREADGROUP.
+//! `ReplyBudget`, which limits the entry count and size of an XREAD or XREADGROUP reply.
 
 use super::{no_limit_if_zero, option};
 use crate::common::at_least;
@@ -12,11 +12,12 @@ const ENTRY_BYTES_MIN: usize = 16;
 pub(super) struct ReplyBudget {
     /// COUNT: the maximum number of entries for each stream; 0 for no limit.
     per_stream: usize,
-    /// The number of entries that all streams together may still add. It begins at MAXCOUNT, and is set to 0 at MAXSIZE.
+    /// The number of entries that may still be added, across all streams. It starts at MAXCOUNT, and drops to 0 once
+    /// the reply reaches MAXSIZE.
     entries_left: Cell<usize>,
-    /// MAXSIZE. The entry that reaches it is the last one.
+    /// MAXSIZE: the limit on the reply size. The entry that reaches or exceeds the limit is still included.
     max_bytes: usize,
-    /// Where the reply begins in its buffer.
+    /// The offset of the reply in the output buffer.
     start: usize,
 }
 
@@ -51,7 +52,7 @@ impl ReplyBudget {
         self.entries_left.get() > 0
     }
 
-    /// Returns the most entries that the next stream can add.
+    /// Returns the maximum number of entries to read from the next stream.
     pub(super) fn count(&self) -> usize {
         no_limit_if_zero(self.per_stream)
             .min(self.entries_left.get())

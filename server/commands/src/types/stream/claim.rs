@@ -24,7 +24,7 @@ impl<'a> Target<'a> {
         if found { Ok(()) } else { Err(no_key_or_group(self.key, self.group)) }
     }
 
-    /// Logs the result of claiming an entry, if there is one.
+    /// Propagates the outcome of a claim attempt, unless the entry was left unchanged.
     fn log(&self, cx: &mut Cx<'_>, id: StreamId, claimed: &ClaimOutcome, last_id: StreamId) {
         let (consumer, delivery_time_ms, delivery_count) = match claimed {
             ClaimOutcome::Left => return,
@@ -55,7 +55,7 @@ impl<'a> Target<'a> {
         group.map(Progress::of).ok_or_else(|| no_key_or_group(self.key, self.group))
     }
 
-    /// Records the attempt to claim. Creates the consumer if necessary.
+    /// Updates the consumer's seen time, creating the consumer if necessary.
     fn touch_consumer(&self, cx: &mut Cx<'_>) {
         if touch_consumer(cx, self.key, self.group, self.consumer) {
             log::new_consumer(cx, self.key, self.group, self.consumer);
@@ -117,7 +117,8 @@ impl Options {
         Ok(options)
     }
 
-    /// A time that is invalid or in the future counts as now, because clocks differ.
+    /// Builds the `ClaimOptions`. A delivery time that is negative or in the future is replaced with the current time
+    /// rather than rejected, because the sender's clock may differ from ours.
     fn claim(&self, min_idle_ms: i64, now_ms: i64) -> ClaimOptions {
         let time_ms = self.delivery_time_ms.filter(|time_ms| (0..=now_ms).contains(time_ms));
         ClaimOptions {
@@ -176,7 +177,7 @@ fn xautoclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     /// Redis' maximum COUNT, above which its counters would overflow.
     const COUNT_MAX: i64 = i64::MAX / 16;
     let target = Target::parse(args)?;
-    // Redis looks up the key before parsing, but argument errors take precedence.
+    // As in Redis, look up the key first, but report a failed lookup only after the arguments have been validated.
     let found = target.check(cx);
     let min_idle_ms = integer(args, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?.max(0);
     let start = StreamId::parse_start(args.bytes()?).map_err(stream_error)?;

@@ -8,7 +8,7 @@ use super::*;
 enum Outcome {
     NotFound = -1,
     Deleted = 1,
-    /// ACKED: a group has not acknowledged the entry.
+    /// With ACKED, the entry was kept because at least one group has not acknowledged it.
     StillReferenced = 2,
 }
 
@@ -43,17 +43,18 @@ impl<'a> Request<'a> {
     }
 }
 
-/// Deletes entries, and remembers what must be logged.
+/// Deletes entries, and collects the changes to propagate.
 #[derive(Default)]
 struct Deletion {
     references: ReferencePolicy,
     deleted: Vec<StreamId>,
-    /// The entries that must not stay pending in any group.
+    /// With DELREF, the IDs to remove from every group's pending entries list.
     unreferenced: Vec<StreamId>,
 }
 
 impl Deletion {
-    /// Deletes an entry. `group` is the one that has just acknowledged it, if any.
+    /// Deletes an entry if the reference policy allows it. `group` names the group that has just acknowledged the
+    /// entry, and is empty for XDELEX.
     fn delete(&mut self, stream: &mut StreamValue, id: StreamId, group: &[u8]) -> Outcome {
         match self.references {
             ReferencePolicy::Respect if stream.is_referred_to(id, group) => return Outcome::StillReferenced,
@@ -67,8 +68,8 @@ impl Deletion {
         Outcome::Deleted
     }
 
-    /// Removes pending references, then records and logs the changes. Counts `changes` changes, or one if only
-    /// references were removed.
+    /// Removes the `unreferenced` IDs from all pending entries lists, then records and propagates the changes. Adds
+    /// `changes` to the change count, or 1 if `changes` is 0 but pending entries were removed.
     fn finish(mut self, cx: &mut Cx<'_>, key: &[u8], mut changes: usize) -> HandlerResult {
         if !self.unreferenced.is_empty()
             && let Some(stream) = cx.keys.stream_mut(key)?

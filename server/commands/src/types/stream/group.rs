@@ -15,7 +15,7 @@ const NO_KEY: ReplyError = ReplyError::of_state(
 #[derive(Default)]
 struct Options {
     mkstream: bool,
-    /// `None` if it is not known, which is -1 in commands.
+    /// ENTRIESREAD: the number of entries that the group has read, or `None` if unknown (-1 in the command).
     entries_read: Option<i64>,
 }
 
@@ -62,7 +62,8 @@ fn group_mut<'k>(cx: &'k mut Cx<'_>, key: &[u8], name: &[u8]) -> Result<&'k mut 
     stream.group_mut(name).ok_or_else(|| no_group_for_key(key, name))
 }
 
-/// In Redis 8, but not in Valkey, ENTRIESREAD is at most the number of entries that were ever added.
+/// Caps the group's ENTRIESREAD at the number of entries ever added to the stream, as Redis 8 does. Valkey has no such
+/// cap, so this applies only if `server-identity` is Redis.
 fn limit_entries_read(cx: &mut Cx<'_>, args: &Args<'_>, key: &[u8], name: &[u8]) -> HandlerResult {
     let Some(stream) = cx.keys.held_stream(key).filter(|_| cx.settings.identity == Identity::Redis) else {
         return Ok(());
@@ -129,7 +130,7 @@ fn xgroup_destroy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let destroyed = cx.keys.stream_mut(key)?.ok_or(NO_KEY)?.destroy_group(name);
     report_change(cx, key, destroyed, "xgroup-destroy");
     if destroyed {
-        // Clients that are blocked on the group get an error.
+        // Wake the clients blocked on this group so that they receive an error.
         cx.keys.wake(key);
     }
     cx.reply.integer(i64::from(destroyed));
@@ -150,8 +151,8 @@ fn xgroup_delconsumer(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let group = group_mut(cx, key, name)?;
     let pending = group.remove_consumer(consumer);
     if pending.is_some() {
-        // An older replica assigns entries released by XNACK to the consumer with the empty name. Log them again, so
-        // that they survive that consumer's deletion.
+        // A replica without XNACK support assigns released entries to the consumer with the empty name. If that
+        // consumer is being deleted, propagate the released entries again so that the replica keeps them.
         let released = consumer.is_empty().then(|| group.released()).into_iter().flatten();
         let released: Vec<_> = released.map(|(id, pending)| (id, pending.delivery_count)).collect();
         if !released.is_empty() {
@@ -164,8 +165,7 @@ fn xgroup_delconsumer(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Records that a consumer reads or claims entries now. Creates the consumer if needed, and returns whether
-/// it did.
+/// Updates a consumer's seen time, creating the consumer if necessary. Returns whether it was created.
 pub(super) fn touch_consumer(cx: &mut Cx<'_>, key: &[u8], group: &[u8], consumer: &[u8]) -> bool {
     let now_ms = cx.now_ms;
     let is_new = group_mut(cx, key, group).is_ok_and(|group| group.touch_consumer(consumer, now_ms));

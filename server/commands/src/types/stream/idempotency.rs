@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 #[derive(Clone, Copy)]
 pub(super) struct IdmpOption<'a> {
     pub producer: &'a [u8],
-    /// `None` for IDMPAUTO.
+    /// The message ID given with IDMP, or `None` for IDMPAUTO, which derives it from the entry's content.
     pub idempotent_id: Option<&'a [u8]>,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn take_idmp_option<'a>(
     Ok(true)
 }
 
-/// Reads the value of an option of XCFGSET into `value`.
+/// Parses the value of an XCFGSET option into `value`. Fails if the option is repeated or the value is outside `range`.
 fn take_limit(
     args: &mut Args<'_>,
     value: &mut Option<u64>,

@@ -12,7 +12,7 @@ fn stream_of<'k>(keys: &'k mut store::Keys<'_>, key: &[u8]) -> Result<&'k Stream
     keys.stream(key)?.ok_or(ReplyError::NO_SUCH_KEY)
 }
 
-/// Reads `[FULL [COUNT n]]`. Returns the number of entries to show, 0 for all; `None` without FULL.
+/// Parses `[FULL [COUNT n]]`. Returns the number of entries to show (0 means all), or `None` if FULL is absent.
 fn full_count(args: &mut Args<'_>) -> Result<Option<usize>, ReplyError> {
     if args.is_empty() {
         return Ok(None);
@@ -36,7 +36,8 @@ fn xinfo_stream(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let is_redis = cx.settings.identity == Identity::Redis;
     let stream = stream_of(keys, args.key()?)?;
     let full = full_count(args)?;
-    // Some clients refuse a reply with fields that they do not know.
+    // Include the fields added in Redis 8 only if the stream uses those features, because some clients reject replies
+    // with unknown fields.
     let shows_extensions = is_redis && stream.is_extended();
     let idmp_fields = idmp_fields(stream);
     let idmp_fields = if shows_extensions { &idmp_fields[..] } else { &[] };

@@ -1,5 +1,5 @@
-//! Logs changes to consumer groups. The logged commands set the resulting state directly, so replay does not depend on
-//! the current time.
+//! Logs consumer group changes to the AOF and the replication stream. The logged commands set the resulting state
+//! directly, so replay does not depend on the current time.
 
 use super::*;
 use keyspace::types::stream::{AcksByGroup, Group as ConsumerGroup, TrimResult};
@@ -14,7 +14,7 @@ pub(super) struct PendingEntryState<'a> {
     pub id: StreamId,
     pub delivery_time_ms: i64,
     pub delivery_count: u64,
-    /// The group's last ID.
+    /// The group's last delivered ID.
     pub last_id: StreamId,
 }
 
@@ -39,8 +39,8 @@ impl Progress {
     }
 }
 
-/// Logs which consumer an entry is pending for. If the stream has deleted the entry, the logged command
-/// removes it from the pending entries.
+/// Logs an XCLAIM that sets a pending entry's owner, delivery time and delivery count. If the entry has been deleted
+/// from the stream, the XCLAIM removes it from the pending entries list instead.
 pub(super) fn claim(cx: &mut Cx<'_>, key: &[u8], group: &[u8], owned: &PendingEntryState<'_>) {
     if !cx.keys.is_logged() {
         return;
@@ -120,7 +120,7 @@ pub(super) fn progress_of_all(cx: &mut Cx<'_>, key: &[u8]) {
     groups.into_iter().for_each(|(name, group)| progress(cx, key, &name, group));
 }
 
-/// Logs a command that ends with IDs, unless there are none.
+/// Logs the command formed by appending `ids` to `head`. Does nothing if `ids` is empty.
 pub(super) fn with_ids(cx: &mut Cx<'_>, head: &[&[u8]], ids: &[StreamId]) {
     if cx.keys.is_logged() && !ids.is_empty() {
         StreamId::with_texts(ids, |ids| cx.keys.log_also(&[head, ids].concat()));
@@ -165,14 +165,16 @@ pub(super) fn log_restored_state(cx: &mut Cx<'_>, key: &[u8]) {
 
 type WrappingLog<'a> = CommandWrapper<'a, &'a mut dyn FnMut(&[&[u8]])>;
 
-/// Calls `log` to write commands wrapped in EVAL, if the write log is active.
+/// Calls `log` to emit commands wrapped in EVAL, so that servers that lack them can skip them. Does nothing if writes
+/// are not being logged.
 pub(super) fn wrapped(cx: &mut Cx<'_>, key: &[u8], log: impl FnOnce(&mut WrappingLog<'_>)) {
     if cx.keys.is_logged() {
         log(&mut CommandWrapper { key, emit: &mut |command| cx.keys.log_also(command) });
     }
 }
 
-/// Logs a new consumer. Not necessary if an entry is logged as pending for it, which creates it too.
+/// Logs the creation of a consumer. This is unnecessary if an XCLAIM is logged for the consumer, because XCLAIM creates
+/// it implicitly.
 pub(super) fn new_consumer(cx: &mut Cx<'_>, key: &[u8], group: &[u8], consumer: &[u8]) {
     cx.keys.log_also(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);
 }

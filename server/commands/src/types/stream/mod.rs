@@ -30,7 +30,7 @@ use std::fmt::Display;
 const INVALID_ID: ReplyError =
     ReplyError::fixed("ERR Invalid stream ID specified as stream command argument");
 
-/// Converts an error of a stream to a reply.
+/// Converts an error from a stream operation into an `ERR` reply.
 fn stream_error(error: impl Display) -> ReplyError {
     ReplyError::new(format!("ERR {error}"))
 }
@@ -53,7 +53,7 @@ struct IdList<'a> {
 }
 
 impl<'a> IdList<'a> {
-    /// Reads the number, and skips the IDs.
+    /// Parses `numids`, and consumes that many IDs without parsing them.
     fn take(args: &mut Args<'a>, not_positive: ReplyError, too_few: ReplyError) -> Result<Self, ReplyError> {
         let len = args.i64_in(1..=i64::MAX, not_positive)? as usize;
         if len > args.left() {
@@ -85,13 +85,12 @@ fn take_references(args: &mut Args<'_>, references: &mut Option<ReferencePolicy>
     references.is_some()
 }
 
-/// Reads the name of an option that takes a value. Returns false if it is another option, or if no value
-/// follows.
+/// Consumes the next argument if it is the option name `word` and a value follows it. Returns whether it was consumed.
 fn option(args: &mut Args<'_>, word: &str) -> bool {
     args.left() >= 2 && args.flag(word)
 }
 
-/// Makes an error from the parts of its text, which quotes arguments of the command.
+/// Builds an error by concatenating `parts`, which may include raw command arguments.
 fn error_with_arguments(parts: &[&[u8]]) -> ReplyError {
     ReplyError::new(parts.concat())
 }
@@ -106,7 +105,7 @@ fn no_key_or_group(key: &[u8], group: &[u8]) -> ReplyError {
         .with_kind(ErrorKind::State)
 }
 
-/// The error for options that a subcommand does not have.
+/// Returns the error for a subcommand that was given invalid options.
 fn subcommand_syntax(args: &Args<'_>) -> ReplyError {
     let argv = args.argv();
     ReplyError::subcommand_syntax(argv.get(0), argv.get(1))
@@ -159,7 +158,8 @@ fn reply_entries<'a>(
     })
 }
 
-/// Replies with an array. `body` writes the elements and returns their number.
+/// Replies with an array whose length is not known in advance. `body` writes the elements and returns how many it
+/// wrote.
 fn reply_counted(reply: &mut Reply<'_>, body: impl FnOnce(&mut Reply<'_>) -> usize) -> usize {
     let start = reply.out.len();
     let len = body(reply);
@@ -167,7 +167,7 @@ fn reply_counted(reply: &mut Reply<'_>, body: impl FnOnce(&mut Reply<'_>) -> usi
     len
 }
 
-/// Inserts what `head` writes before everything that was written since `start`.
+/// Calls `head` to write a header, and inserts it at offset `start` in the output buffer.
 fn insert_header(reply: &mut Reply<'_>, start: usize, head: impl FnOnce(&mut Reply<'_>)) {
     let mut text = Vec::with_capacity(16);
     head(&mut Reply::new(&mut text, reply.resp));

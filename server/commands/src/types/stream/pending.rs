@@ -4,7 +4,7 @@ use super::*;
 use keyspace::types::stream::Group as ConsumerGroup;
 use protocol::number::parse_i64;
 
-/// Selects pending entries.
+/// The arguments of XPENDING's extended form, which select the pending entries to list.
 struct Filter<'a> {
     start: StreamId,
     end: StreamId,
@@ -14,8 +14,8 @@ struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    /// Returns `None` for the form that replies with a summary. Checks the arguments in the same order as
-    /// Redis.
+    /// Parses the filter, validating the arguments in the same order as Redis. Returns `None` for XPENDING's summary
+    /// form.
     fn parse(args: &mut Args<'a>) -> Result<Option<Filter<'a>>, ReplyError> {
         match args.left() {
             0 => return Ok(None),

@@ -15,7 +15,7 @@ struct Query<'a> {
     budget: ReplyBudget,
     /// The deadline if BLOCK is given. `Some(None)` blocks without a timeout.
     block: Option<Option<i64>>,
-    /// Delivered entries become pending. False with NOACK.
+    /// Whether delivered entries stay pending until they are acknowledged. False with NOACK.
     ack: bool,
     /// CLAIM: pending entries that were idle for this long are delivered before new ones.
     min_idle_ms: Option<i64>,
@@ -192,8 +192,8 @@ fn wait(cx: &mut Cx<'_>, query: &Query<'_>, after: &[StreamId]) {
     };
     crate::exec::wait::wait(cx, awaits, &query.keys, deadline_ms, argv);
     if let (Some(reader), Some(min_idle_ms)) = (query.reader, query.min_idle_ms) {
-        // Future deliveries become idle later than any current pending entry, so the oldest one determines the retry
-        // time.
+        // Retry when the oldest pending entry becomes claimable. Entries delivered in the meantime cannot become
+        // claimable any sooner.
         let groups = query.keys.iter().filter_map(|key| cx.keys.held_stream(key)?.group(reader.group));
         let oldest_ms =
             groups.filter_map(ConsumerGroup::next_claim_delivery_time_ms).fold(cx.now_ms, i64::min);
@@ -201,8 +201,8 @@ fn wait(cx: &mut Cx<'_>, query: &Query<'_>, after: &[StreamId]) {
     }
 }
 
-/// Returns the command with the current last ID instead of `$`, because it runs again after new entries have
-/// arrived.
+/// Returns the command with each `$` replaced by the stream's current last ID. The command is retried after new entries
+/// arrive, and `$` would then skip them.
 fn with_last_ids(cx: &Cx<'_>, after: &[StreamId]) -> ArgVec {
     let first = cx.argv.len() - after.len();
     let mut argv = ArgVec::default();
@@ -215,7 +215,7 @@ fn with_last_ids(cx: &Cx<'_>, after: &[StreamId]) -> ArgVec {
     argv
 }
 
-/// Writes the beginning of the reply about one stream.
+/// Writes the header and key name that begin one stream's part of the reply.
 fn reply_key(reply: &mut Reply<'_>, key: &[u8]) {
     if reply.resp == Resp::V2 {
         reply.array(2);
@@ -242,8 +242,8 @@ fn serve(cx: &mut Cx<'_>, key: &[u8], after: StreamId, budget: &ReplyBudget) -> 
     Ok(true)
 }
 
-/// Delivers entries to a consumer: new ones, or those that are pending for it. Returns whether there is a
-/// reply. For pending entries, there always is one.
+/// Delivers new entries to a consumer if `after` is `NEW`, and otherwise redelivers its pending entries. Returns
+/// whether the stream was added to the reply, which is always the case for a redelivery.
 fn serve_group(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -315,7 +315,8 @@ fn claim_and_deliver(
     reader: Reader<'_>,
     query: &Query<'_>,
 ) -> Result<bool, ReplyError> {
-    // A retry can be triggered by a timer rather than a write, so writes may be paused.
+    // Deliver nothing on a retry while writes are paused. This can happen because a timer, not just a write, can
+    // trigger the retry.
     if cx.is_retry && cx.server.data.are_writes_paused() {
         return Ok(false);
     }

@@ -1,4 +1,4 @@
-//! The bitmap commands. Bit 0 is the highest bit of the first byte.
+//! The bitmap commands. Bit 0 is the most significant bit of the first byte.
 
 use super::{len_of, with_pieces, with_range};
 use crate::common::prelude::*;
@@ -26,9 +26,11 @@ fn bytes_of((first, last): (u64, u64), len: usize) -> Range<usize> {
     len.min((first / 8) as usize)..len.min((last / 8) as usize + 1)
 }
 
-/// Modifies the string at `key`, extending it to include bit `last_changed`. Each step specifies the first and last bit
-/// that it touches. `change` is called with the step and the existing bytes in that range, and returns its number of
-/// changes. Extending the string counts as one change if there are no others.
+/// Modifies the string at `key`, creating or extending it as needed to include bit `last_changed`.
+///
+/// Each item of `steps` pairs an inclusive bit range with an operation. `change` is called with the operation and the
+/// bytes that cover its range, clamped to the string's length, and returns the number of changes it made. If no step
+/// changes anything, extending the string still counts as one change.
 fn change_bits<T>(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -93,7 +95,7 @@ fn getbit(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 // ---- Ranges ----------------------------------------------------------------------------------------------
 
-/// Reads `BIT` or `BYTE`. Returns whether a range is in bits.
+/// Parses the optional range unit. Returns true for `BIT`, and false for `BYTE` or no unit.
 fn counts_bits(args: &mut Args<'_>) -> Result<bool, ReplyError> {
     if args.is_empty() || args.flag("BYTE") {
         Ok(false)
@@ -113,8 +115,9 @@ fn bit_range(len: usize, start: i64, end: i64, by_bits: bool) -> Option<(u64, u6
     (start <= end).then(|| ((start * unit) as u64, (end * unit + unit - 1) as u64))
 }
 
-/// Calls `visit` with each piece of the string that overlaps a bit range, and the overlap relative to that piece. Stops
-/// when `visit` returns a position, and returns that position relative to the whole string.
+/// Calls `visit` with each contiguous piece of the string that overlaps bits `first..=last`, along with the overlapping
+/// range relative to that piece. Stops as soon as `visit` returns a bit position, and converts it to a position in the
+/// whole string.
 fn search_pieces(
     entry: &Entry,
     (first, last): (u64, u64),
@@ -179,7 +182,7 @@ fn bitcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         2 | 3 => (args.i64()?, args.i64()),
         _ => return Err(ReplyError::SYNTAX),
     };
-    // Valkey reports an invalid unit before an invalid end.
+    // If both `end` and the unit are invalid, Valkey reports the unit, whereas Redis reports `end`.
     let (end, by_bits) = match (end, counts_bits(args)) {
         (_, Err(error)) if cx.settings.identity == Identity::Valkey => return Err(error),
         (end, by_bits) => (end?, by_bits?),
@@ -202,7 +205,7 @@ fn bitcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// Returns the first position in a range where the bit has the value `bit`.
 fn find_bit(bytes: &[u8], (first, last): (u64, u64), bit: bool) -> Option<u64> {
     let (first_byte, last_byte) = ((first / 8) as usize, (last / 8) as usize);
-    // In `sought`, the bits to find are ones.
+    // Returns a mask of the bits in byte `at` that equal `bit` and lie within the range.
     let sought = |at: usize| {
         let mut byte = if bit { bytes[at] } else { !bytes[at] };
         if at == first_byte {
@@ -254,7 +257,7 @@ fn bitpos(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     let pos = match search_pieces(found, range, |bytes, range| find_bit(bytes, range, bit))? {
         Some(at) => at as i64,
-        // If no end was given, the string counts as followed by zeros.
+        // If no end was given, treat the string as padded on the right with zeros.
         None if !bit && !has_end => range.1 as i64 + 1,
         None => -1,
     };
@@ -275,7 +278,7 @@ enum Overflow {
 #[derive(Clone, Copy)]
 struct Field {
     signed: bool,
-    /// 1 to 64 bits, unsigned integers up to 63.
+    /// The width in bits: 1 to 64 if signed, and 1 to 63 if unsigned.
     width: u32,
     at: u64,
 }
@@ -327,13 +330,14 @@ impl Field {
     fn fit(&self, value: i64, more: i64, overflow: Overflow) -> Option<i64> {
         let (value, more) = match self.signed {
             true => (i128::from(value), i128::from(more)),
-            // The bits of a negative value are read as an unsigned one.
+            // For an unsigned field, reinterpret a negative value as a `u64`.
             false => (i128::from(value as u64), i128::from(more)),
         };
         let values = 1i128 << self.width;
         let (min, max) = if self.signed { (-values / 2, values / 2 - 1) } else { (0, values - 1) };
         let sum = value + more;
-        // As in Redis: SAT gives the maximum if the distance from the value to the maximum overflows.
+        // Match a Redis quirk: if `max - value` overflows an `i64`, SAT yields the maximum even though the value is
+        // below the minimum.
         let distance_overflows = self.signed && self.width < 64 && max - value > i128::from(i64::MAX);
         match overflow {
             _ if (min..=max).contains(&sum) => Some(sum as i64),
@@ -371,8 +375,8 @@ fn parse_ops(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<(Field, Op)>, Reply
     Ok(ops)
 }
 
-/// Runs the operations in order, adds their replies, and returns the number of changes. A reply is `None` if a value did
-/// not fit, with OVERFLOW FAIL.
+/// Runs the operations in order, appends their results to `replies`, and returns the number of changes. A result is
+/// `None` if the operation overflowed under OVERFLOW FAIL.
 fn run_ops(ops: &[(Field, Op)], bytes: &mut [u8], replies: &mut Vec<Option<i64>>) -> usize {
     let mut changes = 0;
     let mut run = |field: &Field, op: &Op| {
@@ -390,7 +394,7 @@ fn run_ops(ops: &[(Field, Op)], bytes: &mut [u8], replies: &mut Vec<Option<i64>>
     changes
 }
 
-/// The operations of BITFIELD that work on one part of a string, with its first and last bit.
+/// An inclusive bit range, and the BITFIELD operations that fall within it.
 type Step<'a> = ((u64, u64), &'a [(Field, Op)]);
 
 /// Groups consecutive operations with nearby offsets, so that the bytes between groups are not copied if the string is
@@ -444,7 +448,7 @@ fn bitfield_ro(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     bitfield_of(cx, args, true)
 }
 
-/// Without SET and INCRBY, BITFIELD only reads its key.
+/// Returns the key flags for a BITFIELD call, which is read-only unless it contains SET or INCRBY.
 fn bitfield_key_flags(argv: Argv<'_>) -> KeyFlags {
     let has = |word: &[u8]| argv.iter().skip(2).any(|arg| arg.eq_ignore_ascii_case(word));
     if has(b"SET") || has(b"INCRBY") { key!(RW | ACCESS | UPDATE) } else { key!(RO | ACCESS) }

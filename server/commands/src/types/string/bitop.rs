@@ -1,4 +1,4 @@
-//! BITOP, which combines strings bit by bit. A shorter string counts as padded with zeros.
+//! BITOP, which combines strings bit by bit. Shorter strings are treated as padded with zeros.
 
 use super::len_of;
 use crate::common::prelude::*;
@@ -17,13 +17,13 @@ enum BitOperation {
     Or,
     Xor,
     Not,
-    /// The bits of the first source that no other one has.
+    /// Bits set in the first source but in no other source.
     Diff,
-    /// The bits of the other sources that the first one does not have.
+    /// Bits clear in the first source but set in at least one other source.
     Diff1,
-    /// The bits of the first source that another one has, too.
+    /// Bits set in the first source and in at least one other source.
     AndOr,
-    /// The bits that exactly one source has.
+    /// Bits set in exactly one source.
     One,
 }
 
@@ -38,7 +38,8 @@ const OPERATIONS: [(&str, BitOperation); 8] = [
     ("ONE", BitOperation::One),
 ];
 
-/// The string of a source key. It is read piece by piece, so compressed ones are not all decoded at once.
+/// The value of a source key. Sources are read piece by piece, so that compressed strings need not all be decompressed
+/// at the same time.
 enum Source<'v> {
     String(StringRef<'v>),
     Integer(String),
@@ -82,7 +83,7 @@ impl BitOperation {
         result
     }
 
-    /// Combines a piece of the first source, which is in `result`, with those of the `others`.
+    /// Combines a piece of the first source, held in `result`, with the corresponding pieces of the other sources.
     fn apply<'s, const PIECE: usize>(self, result: &mut [u8], others: impl Iterator<Item = Cow<'s, [u8]>>) {
         match self {
             BitOperation::And => others.for_each(|piece| {
@@ -108,7 +109,8 @@ impl BitOperation {
         }
     }
 
-    /// Whether all servers support this operation. The others were added in Redis 8.2.
+    /// Whether every Redis and Valkey version supports this operation. DIFF, DIFF1, ANDOR and ONE were added in Redis
+    /// 8.2.
     fn is_classic(self) -> bool {
         matches!(self, BitOperation::And | BitOperation::Or | BitOperation::Xor | BitOperation::Not)
     }
@@ -130,12 +132,13 @@ fn bitop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     store(cx, args, true)
 }
 
-/// Redis 8.12 logs this for a BITOP whose result is a Roaring bitmap.
+/// Implements BITROAROP, which Redis 8.12 propagates in place of a BITOP whose result is a Roaring bitmap.
 fn bitroarop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     store(cx, args, false)
 }
 
-/// Redis 8.12 logs this when a key becomes a Roaring bitmap. Here, all bitmaps are strings.
+/// Implements BITCONVERT, which Redis 8.12 propagates when a key becomes a Roaring bitmap. Balas stores all bitmaps as
+/// strings, so this only creates the key if it is missing.
 fn bitconvert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     match cx.keys.find(key).map(Entry::type_of) {
@@ -151,7 +154,8 @@ fn bitconvert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Runs BITOP and stores the result. `is_portable` is true if all servers know the command's name.
+/// Runs BITOP and stores the result. `is_portable` is false for BITROAROP, which replicas may not support, so its
+/// result is propagated instead.
 fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResult {
     let &(name, combine) = OPERATIONS.iter().find(|(name, _)| args.flag(name)).ok_or(ReplyError::SYNTAX)?;
     let target = args.key()?;
@@ -192,9 +196,10 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResu
     Ok(())
 }
 
-/// Logs the result instead of the command, before it is stored.
+/// Propagates the result instead of the command. Must be called before the result is stored.
 fn log_result(cx: &mut Cx<'_>, target: &[u8], result: &[u8]) {
-    // If the target has expired, this logs its deletion, which must come first.
+    // Always look up the target first. If it has expired, the lookup propagates its deletion, which must precede the
+    // SET.
     let exists = cx.keys.exists(target);
     if !result.is_empty() {
         cx.keys.rewrite(&[b"SET", target, result]);

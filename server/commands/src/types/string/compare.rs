@@ -1,4 +1,4 @@
-//! Comparing a string with a value or a digest: the conditions of SET, and DELEX, DELIFEQ and DIGEST.
+//! Compares a string with a value or a digest. Implements DELEX, DELIFEQ, DIGEST and SET's comparison options.
 
 use super::with_bytes;
 use crate::common::delete;
@@ -47,7 +47,7 @@ impl<'a> Comparison<'a> {
         ComparisonKind::of(word).map(|kind| Comparison { kind, operand })
     }
 
-    /// Whether a comparison begins with `word`.
+    /// Whether `word` is IFEQ, IFNE, IFDEQ or IFDNE.
     pub(super) fn is_word(word: &[u8]) -> bool {
         ComparisonKind::of(word).is_some()
     }
@@ -120,7 +120,7 @@ fn exists_and_compares(
     with_bytes(Some(entry.value()), |bytes| comparison.holds_for(bytes))?
 }
 
-/// With a condition, DELEX also reads its key.
+/// Returns the key flags for a DELEX call. With a condition, the key is read as well as deleted.
 fn delex_key_flags(argv: Argv<'_>) -> KeyFlags {
     if argv.iter().skip(2).any(Comparison::is_word) { key!(RW | DELETE) } else { key!(RM | DELETE) }
 }

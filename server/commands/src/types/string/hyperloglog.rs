@@ -9,7 +9,7 @@ const NOT_A_HYPERLOGLOG: ReplyError =
     ReplyError::of_state("WRONGTYPE Key is not a valid HyperLogLog string value.");
 const CORRUPT: ReplyError = ReplyError::of_state("INVALIDOBJ Corrupted HLL object detected");
 
-/// Returns the bytes and the encoding of a HyperLogLog, which is a string with a certain header.
+/// Returns a HyperLogLog's bytes and encoding. Fails unless the value is a string with a valid HyperLogLog header.
 fn bytes(value: ValueRef<'_>) -> Result<(Cow<'_, [u8]>, Encoding), ReplyError> {
     let bytes = match value {
         ValueRef::String(string) => string.to_bytes(),
@@ -20,7 +20,7 @@ fn bytes(value: ValueRef<'_>) -> Result<(Cow<'_, [u8]>, Encoding), ReplyError> {
     Ok((bytes, encoding))
 }
 
-/// Changes the bytes of a HyperLogLog.
+/// Checks that the entry holds a HyperLogLog, then calls `edit` on its bytes.
 fn change<R>(entry: &mut EntryMut<'_>, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Result<R, ReplyError> {
     bytes(entry.value())?;
     entry.string_mut(edit).ok_or(ReplyError::WRONG_TYPE)
@@ -30,7 +30,8 @@ fn pfadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let sparse_max_bytes = cx.settings.limits.hll_sparse_max_bytes;
     let elements = args.rest();
-    // Returns the number of changes, and the position of the element at which the value proved to be corrupt.
+    // Adds the elements, stopping if the HyperLogLog turns out to be corrupt. Returns the number of changes and the
+    // index of the element that failed, if any.
     let add_all = |hll: &mut Vec<u8>, mut changes: usize| {
         let corrupt_at = elements.clone().position(|element| {
             hll::add(hll, element, sparse_max_bytes).map(|is_new| changes += usize::from(is_new)).is_err()
@@ -98,8 +99,8 @@ fn pfcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Stores the cardinality in the value. This makes PFCOUNT a write, which is logged, so that replicas store
-/// it too.
+/// Caches the cardinality in the HyperLogLog's header. This counts as a write, so the PFCOUNT is propagated and
+/// replicas update their cached value too.
 fn store_cardinality(cx: &mut Cx<'_>, key: &[u8], cardinality: u64) -> HandlerResult {
     let store = |hll: &mut Vec<u8>| hll::cache_cardinality(hll, cardinality);
     if cx.keys.edit_string(key, |entry| change(entry, store)).transpose()?.is_some() {
@@ -125,7 +126,7 @@ fn merge_all(cx: &mut Cx<'_>, args: &mut Args<'_>, registers: &mut Registers) ->
 fn pfmerge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let sparse_max_bytes = cx.settings.limits.hll_sparse_max_bytes;
     let mut registers = Registers::new();
-    // The target is also a source.
+    // Merge every key, including the destination, which is also a source.
     let any_dense = merge_all(cx, &mut args.clone(), &mut registers)?;
     let write = |hll: &mut Vec<u8>| -> HandlerResult {
         if any_dense {
@@ -229,7 +230,7 @@ fn pfselftest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         if hll::cardinality(&sparse) != Ok(counted) {
             return Err(failed("dense/sparse disagree".into()));
         }
-        // Six standard errors.
+        // Allow six standard errors. With 16,384 registers, the relative standard error is 1.04 / 128.
         let allowed = (n as f64 * 6.0 * 1.04 / 128.0).ceil() as u64;
         if counted.abs_diff(n) > allowed {
             let error = counted.abs_diff(n);

@@ -8,7 +8,7 @@ use keyspace::types::number::LongDouble;
 use protocol::Reply;
 use protocol::number::parse_i64;
 
-/// The arithmetic of BYINT or BYFLOAT.
+/// A numeric type that INCREX operates on: `i64` for BYINT, or `LongDouble` for BYFLOAT.
 trait Number: Copy {
     const ZERO: Self;
     const MIN: Self;
@@ -18,12 +18,12 @@ trait Number: Copy {
     const EXPECTED: &str;
 
     fn parse(text: &[u8]) -> Option<Self>;
-    /// Returns the number in a key.
+    /// Parses a key's value as a number.
     fn of_value(value: ValueRef<'_>) -> Result<Self, ReplyError>;
     fn is_less(self, other: Self) -> bool;
     /// Returns `None` if the sum cannot be represented.
     fn plus(self, other: Self) -> Option<Self>;
-    /// Returns the increment that has led from `old` to this number.
+    /// Returns `self - old`, the increment that was actually applied.
     fn increment_from(self, old: Self) -> Result<Self, ReplyError>;
     /// Stores and logs the number.
     fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: Expiry);
@@ -111,7 +111,7 @@ impl Number for LongDouble {
     }
 }
 
-/// Parses an argument, which the error calls `name`.
+/// Parses a numeric argument. `name` identifies the argument in the error message.
 fn argument<N: Number>(text: &[u8], name: &str) -> Result<N, ReplyError> {
     N::parse(text).ok_or_else(|| ReplyError::new(format!("ERR {name} is not {}", N::EXPECTED)))
 }
@@ -128,7 +128,7 @@ struct Options<'a> {
     increment: Option<Increment>,
     lower_bound: Option<&'a [u8]>,
     upper_bound: Option<&'a [u8]>,
-    /// SATURATE: a sum beyond a bound becomes the bound. Otherwise, nothing changes.
+    /// SATURATE: clamp an out-of-bounds sum to the bound. Without this option, such a sum leaves the key unchanged.
     saturates: bool,
     expiry: ExpiryOption<'a>,
     /// ENX: keep the key's existing expiry, if it has one.
@@ -185,7 +185,7 @@ struct Bounds<N> {
 }
 
 impl<N: Number> Bounds<N> {
-    /// Returns the new value; `None` if the sum is out of bounds, and the key stays as it is.
+    /// Returns the new value, or `None` if the sum is out of bounds and SATURATE was not given.
     fn add(&self, old: N, increment: N) -> Option<N> {
         let bound = match old.plus(increment) {
             Some(sum) if sum.is_less(self.lower) => self.lower,

@@ -38,7 +38,7 @@ impl Options {
     }
 }
 
-/// The lengths of the longest common subsequences of all prefixes of two strings.
+/// The dynamic programming table, which holds the LCS length for every pair of prefixes of the two strings.
 struct Lengths {
     cells: Vec<u32>,
     width: usize,
@@ -57,7 +57,7 @@ impl Lengths {
         Lengths { cells, width }
     }
 
-    /// Returns the length for the first `i` bytes of one string and the first `j` of the other.
+    /// Returns the LCS length of `a[..i]` and `b[..j]`.
     fn at(&self, i: usize, j: usize) -> u32 {
         self.cells[i * self.width + j]
     }
@@ -75,7 +75,7 @@ struct Run {
     len: usize,
 }
 
-/// Returns the runs that make up the longest common subsequence, the last one first.
+/// Returns the runs that make up the longest common subsequence, in reverse order.
 fn runs(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Run> {
     let (mut i, mut j) = (a.len(), b.len());
     let mut runs: Vec<Run> = Vec::new();

@@ -1,4 +1,8 @@
-//! The commands that read and write whole strings. Bitmaps and HyperLogLogs are strings, too.
+//! The commands that read and write whole strings. The submodules hold the other string commands, including those for
+//! bitmaps and HyperLogLogs.
+//!
+//! To *send a string directly* is to queue a reference to it instead of copying it into the reply buffer. A *patched*
+//! string was modified while shared, so its changes are stored as patches over an unmodified base string.
 
 mod bitmap;
 mod bitop;
@@ -21,13 +25,14 @@ use protocol::Reply;
 use session::{Session, SharedString};
 use std::ops::Range;
 
-/// A range smaller than an eighth of its string is copied, because sending it directly would keep the whole string in
-/// memory.
+/// A range is sent directly only if it is at least as long as the whole string divided by this value. Smaller ranges
+/// are copied, because a reference would keep the whole string in memory.
 const SENT_DIRECTLY_DIVISOR: usize = 8;
 /// The minimum length for which a reply references a compressed string instead of decompressing it immediately. For a
 /// shorter string, the reference would need about as much memory as the bytes.
 const DEFERRED_MIN_BYTES: usize = 256;
-/// Up to this size of unsent replies, compressed strings are decoded immediately, which is faster.
+/// Compressed strings are decompressed immediately, which is faster than deferring the work, as long as the unsent
+/// replies stay within this size.
 const DECODED_REPLIES_BYTES: usize = 64 * 1024;
 
 /// Replies with the string at `key`, or null. Returns whether the key exists.
@@ -132,8 +137,8 @@ fn reply_in_pieces(
     sends_directly: bool,
 ) {
     reply.bulk_head(string.len());
-    // Reference the base string only if it is already shared. Otherwise, the reply would prevent merging the patches
-    // into it.
+    // Reference the base string only if it is already shared. Adding a reference to an unshared base would prevent the
+    // patches from being merged into it.
     let base = string.shared_base().filter(|_| sends_directly);
     let mut at = 0;
     for piece in string.pieces(0..string.len()) {
@@ -150,14 +155,15 @@ fn reply_in_pieces(
     reply.raw(b"\r\n");
 }
 
-/// Merges a patched string back into one contiguous buffer, if possible. Otherwise, every reply would have to copy it.
+/// Merges a patched string back into one contiguous buffer, if possible, so that later replies can send it without
+/// copying.
 #[cold]
 fn settle(cx: &mut Cx<'_>, key: &[u8]) {
     while cx.keys.get_mut(key).is_some_and(|mut entry| entry.settle_string()) {}
     cx.keys.unchanged();
 }
 
-/// Calls `f` with the bytes of a string, or with no bytes if the key does not exist.
+/// Calls `f` with the bytes of a string, or with an empty slice if the key does not exist.
 pub(super) fn with_bytes<R>(
     value: Option<ValueRef<'_>>,
     f: impl FnOnce(&[u8]) -> R,
@@ -182,7 +188,8 @@ pub(super) fn with_range<R>(
     }
 }
 
-/// Like [`with_range`], but `f` gets the part in pieces, so that none is copied. Requires: `range` is within the string.
+/// Like [`with_range`], but passes `f` an iterator over contiguous pieces, to avoid copying a patched string. Requires:
+/// `range` is within the string.
 fn with_pieces<R>(
     value: Option<ValueRef<'_>>,
     range: Range<usize>,
@@ -280,7 +287,7 @@ fn getex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let expiry = match option.resolve(Expiry::Keep, cx) {
         Ok(expiry) => expiry,
-        // Redis reports a missing key and a wrong type before an invalid time.
+        // Ignore an invalid time if the key is missing or has the wrong type, because Redis checks the key first.
         Err(_) if cx.settings.identity == Identity::Redis && !is_string(cx, key) => Expiry::Keep,
         Err(error) => return Err(error),
     };

@@ -1,4 +1,4 @@
-//! The options of SET, and MSETEX, which has most of them.
+//! SET with options, and the MSETEX command, which shares most of those options.
 
 use super::compare::Comparison;
 use super::{reply_value, with_bytes};
@@ -18,7 +18,8 @@ struct SetOptions<'a> {
 
 impl<'a> SetOptions<'a> {
     fn parse(cx: &Cx<'_>, args: &mut Args<'a>) -> Result<SetOptions<'a>, ReplyError> {
-        // After a comparison, Redis accepts NX, XX and the same comparison again. Valkey does not.
+        // After a comparison option such as IFEQ, Redis accepts NX, XX or a repeat of the same option. Valkey rejects
+        // all of these.
         let is_strict = cx.settings.identity == Identity::Valkey && !cx.session.must_obey();
         let mut o = SetOptions::default();
         while let Some(word) = args.next_opt() {
@@ -47,7 +48,7 @@ impl<'a> SetOptions<'a> {
             return Ok(true);
         }
         if self.comparison.is_some() && cx.settings.identity == Identity::Redis {
-            // Redis counts the comparison as an additional key access.
+            // Look up the key an extra time, because Redis counts the comparison as a separate access.
             cx.keys.find(key);
         }
         let value = cx.keys.find(key).map(Entry::value);
@@ -62,7 +63,8 @@ impl<'a> SetOptions<'a> {
     }
 }
 
-/// Returns true for XX and false for NX, unless the other one was given `earlier`.
+/// Parses XX as true and NX as false. Returns `None` for any other word, or if the option conflicts with the `earlier`
+/// one.
 pub(crate) fn existence(word: &[u8], earlier: Option<bool>) -> Option<bool> {
     let must_exist = word.eq_ignore_ascii_case(b"XX");
     let is_option = must_exist || word.eq_ignore_ascii_case(b"NX");
@@ -106,7 +108,7 @@ pub(super) fn set_with_options(
     Ok(())
 }
 
-/// Stores a string, without an event.
+/// Stores a string without publishing a keyspace event.
 pub(super) fn insert(cx: &mut Cx<'_>, key: &[u8], value: NewValue<'_>, expiry: Expiry) {
     let at_ms = match expiry {
         Expiry::Remove => None,
@@ -116,8 +118,8 @@ pub(super) fn insert(cx: &mut Cx<'_>, key: &[u8], value: NewValue<'_>, expiry: E
     cx.keys.insert(key, value, at_ms);
 }
 
-/// Logs a SET without conditions instead of the command. The time is absolute, because a relative one would mean
-/// something else when it is replayed.
+/// Propagates an unconditional SET in place of the running command. The expiry is written as an absolute time, so that
+/// it does not depend on when the command is replayed.
 pub(super) fn log_set(cx: &mut Cx<'_>, key: &[u8], value: &[u8], expiry: Expiry) {
     match expiry {
         _ if !cx.keys.is_logged() => {}

@@ -1,4 +1,4 @@
-//! The commands for the length and the parts of a string.
+//! APPEND, STRLEN, SETRANGE, GETRANGE and SUBSTR.
 
 use super::{compressed_part, large_part, len_of, send_directly, with_range};
 use crate::common::prelude::*;

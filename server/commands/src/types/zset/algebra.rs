@@ -30,7 +30,7 @@ enum Aggregate {
 }
 
 impl Aggregate {
-    /// Returns what one input contributes to the score of a member.
+    /// Returns one input's contribution to a member's score.
     fn weigh(self, score: f64, weight: f64) -> f64 {
         if self == Aggregate::Count { weight } else { weight * score }
     }
@@ -50,7 +50,7 @@ fn nan_to_zero(value: f64) -> f64 {
     if value.is_nan() { 0.0 } else { value }
 }
 
-/// The arguments of a command.
+/// The parsed arguments of ZUNION, ZINTER, ZDIFF or one of their variants.
 struct Query<'a> {
     operation: Operation,
     names: Vec<&'a [u8]>,
@@ -153,15 +153,15 @@ impl<'a> Query<'a> {
                 result
             }
         };
-        // No score is NaN. Unlike `total_cmp`, this treats 0 and -0 as equal.
+        // `partial_cmp` cannot fail, because no score is NaN. `total_cmp` would wrongly distinguish 0 from -0.
         result.sort_unstable_by(|(a, x), (b, y)| {
             a.partial_cmp(b).unwrap_or(std::cmp::Ordering::Equal).then_with(|| x.cmp(y))
         });
         result
     }
 
-    /// Returns the existing inputs with their weights, the smallest first. Sums of floats depend on the
-    /// order.
+    /// Returns the inputs that exist, with their weights, sorted by ascending size. The order affects the resulting
+    /// scores, because floating-point addition is not associative.
     fn weighted<'k>(&self, sources: &[Option<Source<'k>>]) -> Vec<(Source<'k>, f64)> {
         let mut weighted: Vec<_> = sources
             .iter()
@@ -211,7 +211,7 @@ impl<'a> Query<'a> {
     }
 }
 
-/// Looks up the keys, and checks that they are sorted sets, or sets without members that expire.
+/// Looks up the keys, and checks that each one holds either a sorted set or a plain set without member TTLs.
 fn look_up(keys: &mut Keys<'_>, names: &[&[u8]]) -> HandlerResult {
     for name in names {
         let Some(entry) = keys.get(name) else { continue };
@@ -229,7 +229,7 @@ fn look_up(keys: &mut Keys<'_>, names: &[&[u8]]) -> HandlerResult {
 
 /// Returns the values of keys that were looked up before; `None` for those that do not exist.
 fn values<'k>(keys: &'k Keys<'_>, names: &[&[u8]]) -> Vec<Option<ValueRef<'k>>> {
-    // A set with members that expire gets here only if all have expired.
+    // Treat a set with member TTLs as missing: `look_up` accepts such a set only if all of its members have expired.
     let is_gone = |entry: &Entry| entry.is_expired(keys.rules().now_ms) || entry.timed_fields().is_some();
     let visible = |entry: &&Entry| keys.rules().ignores_expiry || !is_gone(entry);
     names.iter().map(|name| keys.held(name).filter(visible).map(Entry::value)).collect()

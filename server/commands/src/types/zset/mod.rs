@@ -17,7 +17,7 @@ use keyspace::types::zset::{AddOptions, AddOutcome, ZSetValue};
 #[derive(Default)]
 pub(crate) struct AddCommand {
     pub options: AddOptions,
-    /// CH: reply with the number of changed members instead of new ones.
+    /// CH: count updated members in the reply, as well as new ones.
     pub changed: bool,
 }
 
@@ -79,7 +79,7 @@ fn zincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     with_decimal_numbers(cx, argv, |at| at == 2, |cx| add(cx, key, &command, scored(pairs)?))
 }
 
-/// Parses pairs of a score and a member. A wrong score fails the command before anything is changed.
+/// Parses all score-member pairs up front, so that an invalid score fails the command before anything is changed.
 fn scored<'a>(
     pairs: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])>,
 ) -> Result<Vec<(f64, &'a [u8])>, ReplyError> {

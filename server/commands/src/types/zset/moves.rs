@@ -1,4 +1,4 @@
-//! ZMOVE, BZMOVE and ZMOVEMEMBER. They are logged as ZREM and ZADD, which all replicas support.
+//! ZMOVE, BZMOVE and ZMOVEMEMBER. They are propagated as ZREM and ZADD, which all replicas support.
 
 use super::pop::{End, end_to_pop};
 use super::range::NOT_SCORES;
@@ -21,7 +21,8 @@ fn outermost(zset: &ZSetValue, end: End, count: usize) -> SelectedMembers {
     if end == End::Min { first(count, zset.iter()) } else { first(count, zset.iter().rev()) }
 }
 
-/// Moves members with their scores, and replies with them. `choose` gets the source and the destination.
+/// Moves members to another sorted set, and replies with the moved members and their scores. `choose` selects the
+/// members, given the source and destination sets.
 fn move_members(
     cx: &mut Cx<'_>,
     (from, to): (&[u8], &[u8]),
@@ -39,7 +40,7 @@ fn move_members(
         return Ok(());
     }
     let mut source = cx.keys.get_or_create::<ZSetValue>(from)?;
-    // A command can name a member twice.
+    // Remove the members from the source. This also drops duplicates, in case the command names a member twice.
     chosen.retain(|(member, _)| source.remove(member).is_some());
     drop(source);
     cx.keys.changed_by(chosen.len(), from, EventClasses::ZSET, "zrem");

@@ -1,5 +1,5 @@
-//! Commands of sorted sets that pop members (ZPOPMIN, BZMPOP and others), return random members (ZRANDMEMBER), or
-//! iterate with a cursor (ZSCAN).
+//! Sorted set commands that pop members (ZPOPMIN, BZMPOP and others), return random members (ZRANDMEMBER), or iterate
+//! with a cursor (ZSCAN).
 
 use crate::common::prelude::*;
 use crate::common::{
@@ -33,8 +33,8 @@ impl End {
     }
 }
 
-/// Removes `count` members from one end, and adds them with their scores to the reply. The caller has begun the array
-/// of the reply. If `nested` is set, each member is in an array of its own, together with its score.
+/// Removes `count` members from one end, and adds them with their scores to the reply. The caller must already have
+/// written the array header. If `nested` is set, each member-score pair is wrapped in its own array.
 ///
 /// Requires: the sorted set has at least `count` members.
 fn pop_many(zset: &mut ZSetValue, end: End, count: usize, nested: bool, reply: &mut Reply<'_>) {
@@ -120,8 +120,8 @@ fn zmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Pops members from the first sorted set that exists. Blocks the client if there is none. A key for which other
-/// clients are already waiting is skipped, because they come first.
+/// Pops members from the first sorted set that exists, or blocks the client if there is none. Skips keys on which other
+/// clients are already blocked, because those clients must be served first.
 ///
 /// `count` is the argument of BZMPOP. It is `None` for BZPOPMIN and BZPOPMAX, which pop one member, and whose reply
 /// has no nested arrays.
@@ -246,7 +246,7 @@ fn zscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             }
             match score {
                 StoredScore::Text(score) => found.push(score),
-                // As in Redis, ZSCAN shows the scores of large sorted sets with 17 digits.
+                // As in Redis, ZSCAN formats the scores of large sorted sets with 17 significant digits.
                 StoredScore::Number(score) => found.push(Element::Bytes(general_text(score, 17).as_bytes())),
             }
         })

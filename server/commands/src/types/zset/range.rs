@@ -51,8 +51,8 @@ impl<'a> Bounds<'a> {
         }
     }
 
-    /// Truncates `ranks` at the first member outside a lexicographic range. Such a member can exist if the scores
-    /// differ.
+    /// For a lexicographic range, truncates `ranks` at the first member outside the bounds. `ranks` can include such a
+    /// member because a set is only in lexicographic order if all its scores are equal.
     fn trim(&self, zset: &ZSetValue, ranks: Range<usize>, reverse: bool) -> Range<usize> {
         let Bounds::Lex(range) = self else { return ranks };
         let score_at = |rank| zset.by_rank(rank).map(|(_, score)| score);
@@ -80,7 +80,7 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Parses `min max [options]`. If `by` or `reverse` is `None`, an option decides.
+    /// Parses `min max [options]`. If `by` or `reverse` is `None`, it is taken from the options (BYSCORE, BYLEX, REV).
     fn parse(
         args: &mut Args<'a>,
         mut by: Option<RangeKind>,
@@ -207,7 +207,7 @@ fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut result = ZSetValue::new();
     if let Some(zset) = cx.keys.typed::<ZSetValue>(from)? {
         let ranks = query.ranks(&zset);
-        // As in Redis, the final size is known in advance for a range by rank only. It decides the encoding.
+        // The size hint affects the result's encoding. To match Redis, pass a hint only for a range by rank.
         let hint = if matches!(query.bounds, Bounds::Rank(..)) { ranks.len() } else { 0 };
         result = ZSetValue::with_hints(hint, 0, limits);
         for (member, value) in zset.range(ranks) {

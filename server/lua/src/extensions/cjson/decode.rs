@@ -64,11 +64,11 @@ struct Decoder<'a> {
     settings: &'a Settings,
     text: &'a [u8],
     at: usize,
-    /// Where the last token begins.
+    /// The byte offset of the last token read.
     token_at: usize,
     /// A scratch buffer for unescaping strings.
     unescaped: Buffer,
-    /// A stack with the elements of all open arrays.
+    /// A stack holding the elements of all arrays that are still being parsed.
     elements: Buffer<Value>,
 }
 
@@ -161,7 +161,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// Reads the next token. A NUL ends the text.
+    /// Skips whitespace and reads a token of any kind. A NUL byte is treated as the end of the input.
     fn any_token(&mut self) -> Result<Token> {
         while matches!(self.text.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
             self.lua.charge(1)?;
@@ -217,8 +217,8 @@ impl Decoder<'_> {
         }
     }
 
-    /// Whether this is a number that `strtod` accepts and JSON does not allow: with a plus sign or leading
-    /// zeros, hexadecimal, infinity or NaN.
+    /// Whether the next token is a number that `strtod` accepts but JSON forbids: hexadecimal, infinity, NaN, or a
+    /// number with a plus sign or leading zeros.
     fn is_invalid_number(&self) -> bool {
         let text = &self.text[self.at..];
         let digits = match text {
@@ -285,7 +285,7 @@ impl Decoder<'_> {
         digits.iter().try_fold(0, |n, &b| Some(n << 4 | char::from(b).to_digit(16)?))
     }
 
-    /// Reads `\uXXXX`, or a surrogate pair of two of them.
+    /// Reads one `\uXXXX` escape, or two if they form a surrogate pair.
     fn unicode(&mut self) -> Option<char> {
         let mut code = self.hex4(self.at + 2)?;
         let mut len = 6;

@@ -52,10 +52,11 @@ impl Encoder<'_> {
         }
     }
 
-    /// Returns the array length if all keys are positive integers and not too sparse. Returns 0 to encode the table as
-    /// an object.
+    /// Returns the array length if all keys are positive integers and the table is not too sparse. Returns 0 if the
+    /// table should be encoded as an object.
     fn array_len(&mut self, table: Table) -> Result<usize> {
-        // lua-cjson stores the highest key in an `int`, which becomes negative on overflow.
+        // Encode the table as an object if its highest key exceeds `i32::MAX`. This matches lua-cjson, where that key
+        // overflows an `int` and becomes negative.
         let fits = |keys: &IntegerKeys| keys.max <= f64::from(i32::MAX);
         let Some(IntegerKeys { max, count }) = IntegerKeys::of(self.lua, table)?.filter(fits) else {
             return Ok(0);
@@ -127,7 +128,7 @@ impl Encoder<'_> {
     }
 }
 
-/// For each byte, what follows the backslash in its escape, or 0 if it needs none.
+/// Maps each byte to the character after the backslash in its escape sequence, or to 0 if the byte needs no escaping.
 const ESCAPES: [u8; 256] = {
     let mut escapes = [0; 256];
     let mut byte = 0;

@@ -93,7 +93,7 @@ fn check_at_most(lua: &mut Lua, count: usize) -> Result<()> {
     if lua.arg_count() > count { Err(lua.arg_error(count + 1, "found too many arguments")) } else { Ok(()) }
 }
 
-/// Updates a setting from argument `n`, unless that is nil. Returns the resulting value.
+/// Updates a setting from argument `n`, unless the argument is nil. Returns the setting's resulting value.
 fn set_integer(lua: &mut Lua, n: usize, setting: &Cell<i32>, range: RangeInclusive<i32>) -> Result<f64> {
     if !lua.arg(n).is_nil() {
         let value = lua.check_int(n)?;
@@ -106,8 +106,8 @@ fn set_integer(lua: &mut Lua, n: usize, setting: &Cell<i32>, range: RangeInclusi
     Ok(setting.get().into())
 }
 
-/// Updates a setting to the choice named by the first argument, unless that is nil. `false` and `true` select the first
-/// and second choice. Returns the resulting value.
+/// Updates a setting to the choice named by the first argument, unless the argument is nil. `false` selects the first
+/// choice and `true` the second. Returns the setting's resulting value.
 fn set_choice<T: Copy>(lua: &mut Lua, setting: &Cell<T>, choices: &[(&str, T)]) -> Result<T> {
     match lua.arg(1).view() {
         View::Nil => {}

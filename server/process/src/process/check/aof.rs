@@ -12,7 +12,7 @@ use persistence::storage::{Disk, OverlayStorage, Storage};
 use std::io;
 use std::path::Path;
 
-/// The check does not know the settings of the server, so it allows more databases than are in common use.
+/// The `databases` setting for the trial load. It is generous, because the server's real setting is unknown.
 const DATABASES: &str = "4096";
 /// The placeholder `appenddirname` for checking a single-file AOF. It exists only in the read-only view.
 const UNUSED_DIR: &str = "checked-aof";

@@ -1,4 +1,4 @@
-//! Keeps a check from taking the memory that a running server needs.
+//! Prevents a trial load (`check-config` or `check-aof`) from using memory that a running server needs.
 
 use config::container::{Container, Group, system_memory_bytes, usable_memory_bytes};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
@@ -9,7 +9,8 @@ use std::{fmt, io};
 
 /// The interval between memory checks. Loading allocates only a few megabytes in this time.
 const INTERVAL: Duration = Duration::from_millis(5);
-/// The percentage of the machine's memory and of each cgroup limit to leave free, clamped to the bounds below.
+/// The percentage of the machine's memory, and of each cgroup limit, to leave free. This reserve is clamped to the
+/// bounds below.
 const RESERVE_PERCENT: u64 = 10;
 const RESERVE_BYTES_MIN: u64 = 32 << 20;
 const RESERVE_BYTES_MAX: u64 = 4 << 30;
@@ -45,7 +46,8 @@ impl fmt::Display for Headroom {
     }
 }
 
-/// Returns the headroom under each limit. Swap does not count, because the running server's data would be swapped out.
+/// Returns the headroom under each limit. Swap does not count as free memory, because using it would page out the
+/// running server's data.
 fn headrooms() -> impl Iterator<Item = Headroom> {
     let machine = MEMORY_INFO
         .bytes("MemAvailable:")
@@ -89,9 +91,10 @@ impl MemoryWatchdog {
         economize: impl Fn() + Send + 'static,
         give_up: fn(Headroom) -> !,
     ) -> io::Result<MemoryWatchdog> {
-        /// The check may always allocate this much, so that small datasets can be checked on a full machine.
+        /// The check may always allocate this much, so that small datasets can be checked even when memory is nearly
+        /// exhausted.
         const NOTICEABLE_BYTES: u64 = 16 << 20;
-        // Without `/proc`, the check runs unprotected.
+        // Ignore errors: if `/proc` is unavailable, run the check without raising the OOM score.
         let _ = os::oom::set_max_score();
         let (running, ended) = channel();
         let before_bytes = os::memory::used_bytes();

@@ -20,7 +20,8 @@ pub(super) struct KeyDiscarder {
     aof: Option<(OverlayStorage, AofNames)>,
     options: ReadOptions,
     is_on: AtomicBool,
-    /// One key is always kept, because the loader treats an empty dataset differently.
+    /// Whether a key has been kept since discarding began. At least one must be, because the loader treats an empty
+    /// dataset differently.
     has_kept_one: AtomicBool,
     /// Hashes of the keys that AOF commands reference. Computed on first use.
     named: OnceLock<HashSet<u64>>,
@@ -38,12 +39,12 @@ impl KeyDiscarder {
         self.is_on.store(true, Relaxed);
     }
 
-    /// Returns the number and the size of the keys that were freed.
+    /// Returns the number of discarded keys and their total size in bytes.
     pub(super) fn freed(&self) -> (u64, u64) {
         (self.freed_keys.load(Relaxed), self.freed_bytes.load(Relaxed))
     }
 
-    /// Returns the entry if it must be stored.
+    /// Returns the entry if it must be stored. Otherwise, measures and discards it.
     pub(super) fn filter(&self, entry: LoadedEntry) -> Option<LoadedEntry> {
         if !self.is_on.load(Relaxed)
             || !self.has_kept_one.swap(true, Relaxed)
@@ -81,7 +82,7 @@ impl KeyDiscarder {
         named
     }
 
-    /// Returns what follows the RDB preamble of a file.
+    /// Returns a reader for the commands in an AOF file, skipping any RDB preamble.
     fn commands_of(&self, view: &OverlayStorage, path: &str) -> Option<Box<dyn Read>> {
         let mut head = Vec::new();
         view.read(path).ok()?.take(9).read_to_end(&mut head).ok()?;

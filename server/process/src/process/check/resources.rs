@@ -9,7 +9,9 @@ use persistence::storage::{Disk, OverlayStorage, parent_dir};
 use std::io;
 use std::path::Path;
 
-/// Requires: the working directory is `dir`.
+/// Checks the configured ports, the Unix socket's group and the data files.
+///
+/// Requires: the working directory is `settings.dir`.
 pub(super) fn check(settings: &Settings, is_sentinel: bool) -> io::Result<()> {
     let mut ports = vec![(settings.port, "tcp"), (settings.tls.port, "tls"), (settings.http_port, "http")];
     ports.extend(settings.cluster_enabled.then(|| (cluster::bus_port(settings), "cluster")));
@@ -40,7 +42,7 @@ fn check_data_files(settings: &Settings) -> io::Result<()> {
             return writable(&dir);
         }
         replaceable(&dir.join(&settings.appendfilename))?;
-        // Ignore errors here. Loading the data reports a corrupt AOF.
+        // Ignore errors here: a corrupt AOF is reported when the data is loaded.
         let found = plan(&OverlayStorage::of(Disk::new(".")), &disk::aof_names(settings)).ok();
         let last = found.and_then(|found| found.manifest.incrs.last().map(|last| dir.join(&last.name)));
         last.map_or(Ok(()), |last| writable(&last))?;

@@ -60,7 +60,7 @@ pub(super) fn resume(node: &NodeDir, deployment: &TempDeployment<'_>) -> Result<
     wait_ready_if_complete(deployment)
 }
 
-/// Shuts a running node down or kills a paused one, and starts it with its files.
+/// Restarts a node with its existing files. A running node is shut down cleanly first, and a paused node is killed.
 pub(super) fn restart(node: &NodeDir, deployment: &mut TempDeployment<'_>) -> Result<(), Error> {
     if State::of(node) == State::Running {
         process::stop_all(slice::from_ref(node), deployment.interrupt)?;
@@ -70,7 +70,7 @@ pub(super) fn restart(node: &NodeDir, deployment: &mut TempDeployment<'_>) -> Re
     wait_ready_if_complete(deployment)
 }
 
-/// Runs FLUSHALL on all masters after the test's pending commands, and waits for their replicas.
+/// Waits for the test's pending commands, runs FLUSHALL on all masters, and waits for the replicas to catch up.
 pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
     let local = &deployment.local;
     let mut servers = local.dir.nodes.iter().filter(|node| node.role != Role::Sentinel);
@@ -85,7 +85,8 @@ pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
         let followers = roles.iter().filter(|server| server.master == Some(master.port.into()));
         let addresses: Vec<Address> = followers.map(|server| Address::local(server.port)).collect();
         let mut client = Client::open(&Address::local(master.port), auth)?;
-        // A shared worker may never become idle, and the settings may forbid CLIENT.
+        // The wait is best effort: a background client shared between tests may never become idle, and the
+        // configuration may forbid CLIENT.
         if client.request(&["CLIENT", "SETNAME", CONNECTION_NAME]).is_ok() {
             let _ = wait_until_idle(&mut client);
         }
@@ -101,8 +102,8 @@ fn wait_ready_if_complete(deployment: &TempDeployment<'_>) -> Result<(), Error> 
     if is_complete { ready::wait(deployment, None) } else { Ok(()) }
 }
 
-/// Fails over without losing writes, and returns the new master's port. In a cluster, `port` identifies the master or
-/// the replica to promote.
+/// Fails over without losing writes, and returns the new master's port. In a cluster, `port` identifies either the
+/// master to replace or the replica to promote.
 pub(super) fn failover(port: Option<u16>, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let promoted = match (deployment.shape, port) {
         (Topology::Cluster, Some(port)) => promote(port, deployment),
@@ -143,8 +144,9 @@ fn order_failover(deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     })
 }
 
-/// Returns the new master's port, or requests a failover unless one is in progress. Must be retried: a Sentinel rejects
-/// the request until it has polled a new replica, and it can lose the election.
+/// Returns the new master's port if the failover has finished. Otherwise, requests a failover unless one is in
+/// progress, and returns an error. The caller must retry, because a Sentinel rejects the request until it has polled a
+/// new replica, and may also lose the leader election.
 fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
     let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
     let port = address_of(&entry).port;
@@ -157,7 +159,8 @@ fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
     Err(Error::refused(sentinel.address(), "still reports the old master"))
 }
 
-/// Moves a slot with its keys to the master on `port`, or else to any other master. Returns the port of that master.
+/// Moves a slot and its keys to the master on `port`, or to any other master if `port` is `None`. Returns the new
+/// owner's port.
 pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let mut cluster = ready_cluster(deployment)?;
     let other = cluster.masters().into_iter().find(|&master| !cluster.node(master).owns(slot));
@@ -174,7 +177,7 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &TempDeploymen
     let running_replicas = cluster.replicas_of(&goal.target).len() as u64;
     let client = &mut cluster.members[member].client;
     if client.info()?.number("connected_slaves") > Some(running_replicas) {
-        // Otherwise the target would keep waiting for a paused replica to acknowledge the keys.
+        // Disconnect the replicas, or the target would keep waiting for a paused replica to acknowledge the keys.
         client.request(&["CLIENT", "KILL", "TYPE", "replica"])?;
         ready::wait(deployment, None)?;
     }

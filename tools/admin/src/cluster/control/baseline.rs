@@ -1,4 +1,4 @@
-//! Resets running nodes to their initial state, provided that a test has changed only what can be flushed.
+//! Resets running nodes to their initial state (the baseline), provided that flushing can undo all of a test's changes.
 //!
 //! Other changes are detected but not undone, and the caller then replaces the nodes. A node counts as changed if its
 //! connection is closed, if its [fingerprint](NodeBaseline::fingerprint) differs, or if it has run an `@admin` command
@@ -35,9 +35,9 @@ const HARMLESS: &[&str] = &[
 /// Commands whose effects survive a flush in a cluster, where FLUSHALL keeps search indexes and dictionaries.
 const LASTING_IN_CLUSTER: [&str; 2] = ["ft.create", "ft.dictadd"];
 
-/// The commands that clear non-replicated state. The last one creates the [`MARK`] field.
+/// The commands that clear non-replicated state. MODULE HELP is run only to create the [`MARK`] field.
 ///
-/// The script cache stays, because clients such as ioredis send each script only once per connection.
+/// The script cache is not flushed, because clients such as ioredis send each script only once per connection.
 const CLEAR: [&str; 7] = [
     "ACL LOG RESET",
     "LATENCY RESET",
@@ -48,8 +48,8 @@ const CLEAR: [&str; 7] = [
     "MODULE HELP",
 ];
 
-/// An INFO field that serves as a marker. If it is missing, the test has reset the statistics, so they no longer show
-/// which commands it ran.
+/// An INFO commandstats field used to detect CONFIG RESETSTAT. If the field is missing, the test has reset the
+/// statistics, and we can no longer tell which commands the test ran.
 const MARK: &str = "cmdstat_module|help";
 
 pub(super) struct Baseline(Vec<NodeBaseline>);
@@ -60,9 +60,9 @@ struct NodeBaseline {
     auth: Auth,
     client: Client,
     first_fingerprint: String,
-    /// The port of its master, if it is a replica.
+    /// The master's port, if this node is a replica.
     master: Option<u64>,
-    /// The commands whose effects cannot be flushed.
+    /// The commands whose effects survive a flush.
     lasting: BTreeSet<String>,
 }
 
@@ -132,7 +132,7 @@ impl NodeBaseline {
         Ok(link)
     }
 
-    /// Sends commands in a pipeline, and returns the last reply. After an error, the connection is useless.
+    /// Pipelines the commands and returns the last reply. The connection must not be reused after an error.
     fn run(&mut self, commands: &[&str]) -> Result<Value, Error> {
         let lines = commands.join("\r\n") + "\r\n";
         let address = self.node.address();
@@ -148,8 +148,9 @@ impl NodeBaseline {
         Ok(Info::parse(&self.client.request(&["INFO", section])?.text()))
     }
 
-    /// Describes the state that can change without a command, as in a failover or through the node's files. A Sentinel
-    /// does not count its commands, so its settings are included.
+    /// Returns a summary of the state that can change without a command, for example through a failover or an edit to
+    /// the node's files. For a Sentinel, it also includes the settings, because a Sentinel has no command statistics to
+    /// reveal a change.
     fn fingerprint(&mut self) -> Result<String, Error> {
         let conf = process::read_from(&self.node.conf_path(), 0);
         if self.node.role == Role::Sentinel {
@@ -181,8 +182,9 @@ impl NodeBaseline {
         if is_changed { Err(Error::refused(&self.node.address(), "has changed")) } else { Ok(()) }
     }
 
-    /// Unblocks clients with an error, because client libraries would retry after a disconnect. Then closes the
-    /// connections that are still blocked, subscribed, monitoring or in a transaction.
+    /// Unblocks blocked clients with an error instead of disconnecting them, because client libraries would retry the
+    /// command after a disconnect. Then closes the connections that are still blocked, subscribed, monitoring or in a
+    /// transaction.
     fn release_clients(&mut self) -> Result<(), Error> {
         if State::of(&self.node) != State::Running {
             return Err(Error::refused(&self.node.address(), "is not running"));
@@ -203,12 +205,14 @@ impl NodeBaseline {
         Ok(())
     }
 
-    /// Deletes the keys and functions of a master, and returns its offset afterwards.
+    /// Deletes a master's keys and functions, and returns the resulting replication offset. Returns `None` for other
+    /// nodes.
     fn flush(&mut self) -> Result<Option<u64>, Error> {
         if self.node.role == Role::Sentinel || self.master.is_some() {
             return Ok(None);
         }
-        // With save points, FLUSHALL writes an RDB file, which must not contain the functions.
+        // Flush the functions first: if save points are configured, FLUSHALL writes an RDB file, which must not contain
+        // them.
         let info = self.run(&["FUNCTION FLUSH SYNC", "FLUSHALL SYNC", "INFO replication"])?;
         Ok(Info::parse(&info.text()).offset())
     }

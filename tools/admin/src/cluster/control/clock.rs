@@ -1,7 +1,8 @@
 //! Advances the data clock (used for TTLs) on all servers, through their [clock files](config::test_clock).
 //!
-//! No connection is involved, so passwords, ACLs and CLIENT PAUSE do not interfere, and a node that is stopped or paused
-//! finds the offset when it returns. Sentinels have no data, and keep real time.
+//! Each server reads the requested clock offset from one file and writes a report to another. No connection is
+//! involved, so passwords, ACLs and CLIENT PAUSE do not interfere, and a stopped or paused node picks up the offset
+//! when it runs again. Sentinels hold no data, so they stay on real time.
 
 use super::status::{State, running};
 use config::test_clock::{OFFSET_MAX_MS, Report, Request};
@@ -36,12 +37,13 @@ impl Clock {
         self.settle(local)
     }
 
-    /// Brings a resumed or restarted node up to date.
+    /// Resends the clock offset after a node has been resumed or restarted.
     pub(super) fn catch_up(&mut self, local: &LocalDeployment<'_>) -> Result<(), Error> {
         if self.0.offset_ms == 0 {
             return Ok(());
         }
-        // While another node is down, a master may be unable to write.
+        // Wait for expired keys to be removed only if all nodes are running. While a node is down, a master may be
+        // unable to write.
         let is_complete = running(local).count() == local.dir.nodes.len();
         if is_complete { self.settle(local) } else { self.send(local, |_| true).map(drop) }
     }
@@ -51,7 +53,7 @@ impl Clock {
         if self.0.offset_ms == 0 { Ok(()) } else { self.settle(local) }
     }
 
-    /// Sets the clock to the start time, or else to real time. Requires: the servers are empty.
+    /// Resets the clock to `start_time_ms`, or to real time if that is `None`. Requires: the servers are empty.
     pub(super) fn restart(
         &mut self,
         start_time_ms: Option<i64>,
@@ -66,7 +68,7 @@ impl Clock {
         self.send(local, |_| true).map(drop)
     }
 
-    /// Repeats the request until the masters have removed their expired keys, and their replicas have followed.
+    /// Resends the clock offset until the masters have removed their expired keys and the replicas have caught up.
     fn settle(&mut self, local: &LocalDeployment<'_>) -> Result<(), Error> {
         let mut reports = self.send(local, |_| true)?;
         let condition =
@@ -79,7 +81,7 @@ impl Clock {
         })
     }
 
-    /// Sends the offset to the selected servers, and waits for the running ones.
+    /// Sends the clock offset to the selected servers, and waits for a report from each one that is running.
     fn send(
         &mut self,
         local: &LocalDeployment<'_>,
@@ -93,7 +95,7 @@ impl Clock {
                 .map_err(|error| Error::file("write", Request::path(&node.path), error))?;
         }
         for node in &nodes {
-            // This fails for a stopped node, which reads the file at startup.
+            // Ignore errors: a stopped node cannot be signaled, but it reads the file at startup.
             let _ = process::signal(node, Signal::SIGUSR2);
         }
         let mut reports = Reports::new();

@@ -1,5 +1,5 @@
-//! `control`: starts a [temporary deployment](super::temporary), and answers the requests of a test. Each request and
-//! each reply is a line of JSON. The packages for Python and Node.js are front ends of this module.
+//! `control`: starts a [temporary deployment](super::temporary) and serves requests from a test over stdin and stdout.
+//! Each request and each reply is one line of JSON. The Python and Node.js packages are clients of this protocol.
 
 mod actions;
 mod baseline;
@@ -112,7 +112,8 @@ fn end_with_parent() {
     });
 }
 
-/// What each test starts with. The data is loaded after the clock is set, because its TTLs may have passed in real time.
+/// The data and clock time that each test starts with. The clock is set before the data is loaded, because the keys may
+/// already have expired in real time.
 struct InitialState {
     data: Vec<PathBuf>,
     time_ms: Option<i64>,
@@ -245,7 +246,7 @@ impl<'a> Session<'a> {
         self.initialize()
     }
 
-    /// Replaces the keys by the initial data, without disturbing any connection or the clock.
+    /// Replaces all keys with the initial data, leaving connections and the clock untouched.
     fn reset_data(&mut self) -> Result<(), Error> {
         actions::flush(&self.deployment)?;
         self.deployment.local.restore(&self.initial.data)?;
@@ -263,7 +264,7 @@ impl<'a> Session<'a> {
         self.take_baseline()
     }
 
-    /// Returns the log of each node since the last reset, and the output of its process.
+    /// Returns each node's log since the last reset, followed by its process output.
     fn logs(&self) -> String {
         let of_node = |(node, &start): (&NodeDir, &u64)| {
             let text =

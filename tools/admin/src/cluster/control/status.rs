@@ -1,5 +1,5 @@
-//! The state and role of each node. The process state is checked before connecting, so a paused node never causes a
-//! wait.
+//! Reports the state and role of each node. The process state is checked before connecting, to avoid blocking on a
+//! paused node.
 
 use super::baseline::with_short_timeout;
 use client::Client;
@@ -45,9 +45,9 @@ impl Process {
 #[derive(Serialize)]
 pub(super) struct Server {
     pub port: u16,
-    /// The port of its master, if it is a replica.
+    /// The master's port, if this server is a replica.
     pub master: Option<u64>,
-    /// `None` outside a cluster.
+    /// The slots that this server owns, or `None` outside a cluster.
     slots: Option<Vec<SlotRange>>,
 }
 
@@ -66,7 +66,7 @@ pub(super) fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
     running(local).filter(|node| node.role != Role::Sentinel).map(ask).collect()
 }
 
-/// Returns the port for a new client: the first running master's, or failing that, any running server's.
+/// Returns the port that a new client should connect to. Prefers the first running master, then any running server.
 pub(super) fn entry(local: &LocalDeployment<'_>) -> u16 {
     let servers: Vec<_> = running(local).filter(|node| node.role != Role::Sentinel).collect();
     let auth = with_short_timeout(&local.auth);

@@ -1,4 +1,4 @@
-//! Waits for the commands that a test has sent, so that they do not run after a reset.
+//! Waits for a test's in-flight commands to finish, so that none of them runs after a reset.
 
 use super::baseline::TIMEOUT_MS;
 use client::{Client, Info, attribute};
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use survey::clock::wait_for;
 use survey::{Error, Interrupt};
 
-/// Distinguishes this process's connections from the test's.
+/// The client name that distinguishes this process's connections from the test's connections.
 pub(super) const CONNECTION_NAME: &str = "balas-control";
 
 /// One of the test's connections, parsed from CLIENT LIST.
@@ -18,7 +18,7 @@ struct TestClient {
 }
 
 impl TestClient {
-    /// Returns `None` for the connections of nodes and of this process.
+    /// Parses a line of CLIENT LIST. Returns `None` if the connection belongs to another node or to this process.
     fn parse(line: &str) -> Option<TestClient> {
         let field = |name| attribute(line, ' ', name).unwrap_or_default();
         let is_node = field("flags").contains(['M', 'S']) || field("name").starts_with("sentinel-");
@@ -30,8 +30,8 @@ impl TestClient {
     }
 }
 
-/// Lets the node run all commands that have been sent to it, such as a pipeline whose replies the test has not
-/// awaited. Then returns the IDs of the waiting clients.
+/// Waits until the node has run all commands sent to it, such as a pipeline whose replies the test never read. Then
+/// returns the IDs of the clients that are blocked, subscribed, monitoring or in a transaction.
 ///
 /// Requires: the connection is named [`CONNECTION_NAME`].
 pub(super) fn wait_until_idle(node: &mut Client) -> Result<Vec<String>, Error> {

@@ -19,7 +19,7 @@ fn error(error: Error) -> ReplyError {
     super::error(error).with_kind(kind)
 }
 
-/// Fails if arguments are left.
+/// Returns an arity error if any arguments remain.
 fn finish(args: &Args<'_>) -> HandlerResult {
     if args.is_empty() { Ok(()) } else { Err(arity(args)) }
 }

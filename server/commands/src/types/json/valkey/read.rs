@@ -102,8 +102,8 @@ fn key_and_path<'a>(args: &mut Args<'a>) -> Result<(&'a [u8], &'a [u8]), ReplyEr
     finish(args).map(|()| both)
 }
 
-/// Replies with a number for each match, or only the first number for a legacy path. A match of the wrong type is
-/// `None`.
+/// Replies with a number for each match, or only the first number for a legacy path. `all` yields `None` for a match of
+/// the wrong type.
 fn numbers(
     reply: &mut Reply<'_>,
     all: impl ExactSizeIterator<Item = Option<i64>>,

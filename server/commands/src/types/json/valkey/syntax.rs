@@ -22,7 +22,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// `None` for a command or an option that only Redis has.
+/// The result of parsing a write. `Ok(None)` means that the command or one of its options exists only in Redis.
 type Parsed<'a> = Result<Option<Request<'a>>, ReplyError>;
 pub(crate) type Parser = for<'a> fn(&mut Args<'a>) -> Parsed<'a>;
 

@@ -19,8 +19,8 @@ use store::lazyfree;
 
 const NOT_AT_ROOT: ReplyError = ReplyError::of_state("SYNTAXERR A new Valkey key's path must be root");
 const PORTABLE: SemanticsMark = SemanticsMark { rules: JsonSemantics::Valkey, is_portable: true };
-/// Valkey publishes JSON events in the generic class, and Redis in the module class. Balas notifies subscribers of
-/// either.
+/// The keyspace event classes for JSON writes. Valkey uses the generic class and Redis the module class, so Balas
+/// publishes the event if either is enabled.
 const EVENTS: EventClasses = EventClasses::GENERIC.union(EventClasses::MODULE);
 
 /// What a write does to its key.
@@ -29,7 +29,7 @@ enum Change {
     Replace(Value),
     Delete,
     Within(WritePlan),
-    /// NX or XX prevents the write, or JSON.DEL finds nothing. Valkey does not log that.
+    /// No change: NX or XX prevents the write, or JSON.DEL finds nothing to delete. Valkey does not log such a command.
     Nothing,
 }
 
@@ -182,7 +182,7 @@ pub(crate) fn write(
     Ok(agreement)
 }
 
-/// What a write has done to its key, for the log.
+/// Describes how to log a write that has been applied.
 enum AppliedWrite {
     Effects(Vec<ReplicatedCommand>),
     /// The whole document must be logged.
@@ -302,7 +302,7 @@ struct Draft<'k> {
     key: &'k [u8],
     root: Value,
     is_replaced: bool,
-    /// The number of writes that have changed it.
+    /// The number of writes that have changed this document.
     writes: usize,
     done: AppliedWrite,
 }
@@ -366,7 +366,8 @@ fn write_several(
     Ok(())
 }
 
-/// Writes the reply. A legacy path gets a single result: the last one for numbers and strings, and otherwise the first.
+/// Writes the reply. A legacy path gets a single result: that of the last match for number and string operations, and
+/// that of the first match for all other operations.
 fn reply(reply: &mut Reply<'_>, operation: &Operation<'_>, plan: &WritePlan) {
     let number = |result: &Option<Value>| {
         result

@@ -20,7 +20,7 @@ fn point(args: &mut Args<'_>) -> Result<Point, ReplyError> {
     })
 }
 
-/// Reads a unit of length and returns it in meters.
+/// Parses a distance unit, and returns the number of meters per unit.
 fn unit_meters(args: &mut Args<'_>) -> Result<f64, ReplyError> {
     if args.flag("M") {
         Ok(1.0)
@@ -98,7 +98,8 @@ fn geodist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Calls `show` with the location of each member, to write the reply for it.
+/// Replies with one array element per member. `show` writes each element from the member's location, which is `None`
+/// for a missing member.
 fn reply_each(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,

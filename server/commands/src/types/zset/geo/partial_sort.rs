@@ -1,15 +1,15 @@
-//! Sorts only the beginning of a slice, and leaves equal elements in the same order as Redis.
+//! A partial sort that orders equal elements exactly as Redis does.
 //!
-//! Replies show the order of equal elements, which depends on the algorithm. This is the quicksort of Bentley
-//! and McIlroy, "Engineering a Sort Function". It partitions a slice into less, equal and greater elements.
-//! Here, it only continues with partitions that overlap the beginning.
+//! The order of equal elements is visible in replies and depends on the algorithm, so this module uses the same one as
+//! Redis: the three-way quicksort from Bentley and McIlroy's "Engineering a Sort Function". Partitions that lie
+//! entirely beyond the requested prefix are left unsorted.
 
 use std::cmp::Ordering;
 use std::ops::Range;
 
-/// Shorter partitions are sorted by insertion.
+/// Partitions shorter than this are sorted with insertion sort.
 const SHORT: usize = 7;
-/// For longer partitions, the pivot is chosen from nine elements instead of three.
+/// For partitions longer than this, the pivot is chosen from nine elements instead of three.
 const LONG: usize = 40;
 
 /// Sorts `slice` so that its first `count` elements are the smallest ones, in order.
@@ -17,7 +17,8 @@ pub(super) fn sort_front<T>(slice: &mut [T], count: usize, mut compare: impl FnM
     if count == 0 {
         return;
     }
-    // The partitions that remain to be sorted, in any order. Recursion could overflow the stack.
+    // Keep the unsorted partitions in a work list, because recursion could overflow the stack. They can be processed in
+    // any order.
     let mut parts = Vec::from_iter([Range { start: 0, end: slice.len() }]);
     while let Some(part) = parts.pop() {
         let values = &mut slice[part.clone()];
@@ -44,7 +45,7 @@ fn insertion_sort<T>(values: &mut [T], compare: &mut impl FnMut(&T, &T) -> Order
     }
 }
 
-/// Partitions `values` by a pivot. Returns the ranges of the lesser and of the greater elements.
+/// Partitions `values` around a pivot. Returns the index ranges of the elements less than and greater than the pivot.
 fn partition<T>(
     values: &mut [T],
     compare: &mut impl FnMut(&T, &T) -> Ordering,
@@ -52,7 +53,7 @@ fn partition<T>(
     let len = values.len();
     let pivot = choose_pivot(values, compare);
     values.swap(0, pivot);
-    // Equal elements are collected at both ends. Those from `next` to `last` have not been compared yet.
+    // Elements equal to the pivot are collected at both ends. The elements in `next..last` have not been compared yet.
     let mut left_equals = 1;
     let mut next = 1;
     let mut right_equals = len;
@@ -87,7 +88,7 @@ fn partition<T>(
         next += 1;
         last -= 1;
     }
-    // Moves the equal elements to the middle.
+    // Move the elements equal to the pivot into the middle.
     let (less, greater) = (next - left_equals, right_equals - last);
     let moved = left_equals.min(less);
     swap_runs(values, 0, next - moved, moved);

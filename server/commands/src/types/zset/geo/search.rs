@@ -12,10 +12,10 @@ use keyspace::types::number::parse_double;
 use keyspace::types::zset::ZSetValue;
 use protocol::{Argv, Reply};
 
-/// The syntax of a command.
+/// The argument syntax of a search command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CommandSyntax {
-    /// The center and the circle come first. STORE may be an option.
+    /// GEORADIUS and its variants: the center and radius are positional. STORE is accepted unless `read_only` is set.
     Radius { by_member: bool, read_only: bool },
     /// GEOSEARCH: the center and the shape are options. GEOSEARCHSTORE begins with the destination key.
     Search { stores: bool },
@@ -30,7 +30,7 @@ enum Order {
 /// The arguments of a search.
 #[derive(Default)]
 struct Query {
-    /// `None` if FROMMEMBER is given and the key does not exist.
+    /// The center of the search area. `None` if the center is given as a member and the key does not exist.
     center: Option<Point>,
     from_member: bool,
     from_location: bool,
@@ -80,7 +80,7 @@ fn polygon(args: &mut Args<'_>) -> Result<Polygon, ReplyError> {
 /// The context that the parser needs to report the same errors as Redis or Valkey, in the same order.
 #[derive(Clone, Copy)]
 struct Context<'z> {
-    /// `None` if the key does not exist.
+    /// The sorted set to search, or `None` if the key does not exist.
     zset: Option<&'z ZSetValue>,
     identity: Identity,
 }
@@ -115,7 +115,7 @@ impl Query {
     /// Parses the fixed arguments of GEORADIUS and GEORADIUSBYMEMBER.
     fn parse_circle(&mut self, args: &mut Args<'_>, by_member: bool, context: Context<'_>) -> HandlerResult {
         self.center = if by_member { context.location_of(args.bytes()?)? } else { Some(point(args)?) };
-        // If the key does not exist, Redis does not check the circle.
+        // Skip the radius and unit: GEORADIUSBYMEMBER in Redis does not validate them if the key does not exist.
         if by_member && context.zset.is_none() {
             args.bytes()?;
             args.bytes()?;
@@ -168,7 +168,7 @@ impl Query {
         Ok(())
     }
 
-    /// Parses an option of GEOSEARCH that gives the center or the shape. A polygon is both.
+    /// Parses a GEOSEARCH option that sets the center or the shape. BYPOLYGON sets both.
     fn parse_area(&mut self, args: &mut Args<'_>, context: Context<'_>) -> HandlerResult {
         let is_circle = matches!(self.shape, Some(Shape::Circle { .. }));
         let is_rectangle = matches!(self.shape, Some(Shape::Rectangle { .. }));
@@ -224,7 +224,7 @@ impl Query {
 
 /// A member in the area.
 struct GeoMatch<'z> {
-    /// In the unit of the query; 0 if the distance is not needed.
+    /// The distance from the center in the query's unit, or 0 if the query does not need distances.
     distance: f64,
     score: f64,
     member: Element<'z>,
@@ -291,8 +291,8 @@ impl Query {
     }
 }
 
-/// Sorts the first `count` members to the front. If all are sorted, members at the same distance keep their
-/// order.
+/// Partially sorts `found` by distance, so that it starts with the `count` nearest or farthest members in order. The
+/// sort is stable if `count` covers the whole slice.
 fn sort(found: &mut [GeoMatch<'_>], order: Order, count: usize) {
     let compare = |a: &GeoMatch<'_>, b: &GeoMatch<'_>| {
         let (low, high) = if order == Order::Nearest { (a, b) } else { (b, a) };
@@ -332,8 +332,9 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: CommandSyntax) -> HandlerR
     Ok(())
 }
 
-/// Finds the destination of GEORADIUS or GEORADIUSBYMEMBER if its option is repeated. The last one counts, and
-/// the key specs find only the first. The options begin at `FIRST`.
+/// Finds the destination key of GEORADIUS or GEORADIUSBYMEMBER when STORE or STOREDIST is repeated. The command uses
+/// the last occurrence, but the key specs find only the first. `FIRST` is the argument index at which the options
+/// begin.
 fn repeated_destination<const FIRST: usize>(argv: Argv<'_>, f: &mut dyn FnMut(usize, KeyFlags)) {
     let is = |at: usize, word: &[u8]| argv.get(at).eq_ignore_ascii_case(word);
     let mut at = FIRST;
