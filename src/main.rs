@@ -6,7 +6,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)] // They panic on a write error.
 
 use client::secrets;
-use command_table::Mode;
+use command_table::ProcessMode;
 use config::{bytes_of, text_of};
 use os::{complain, say};
 use server::process::{self, cli as server_args, config_file::ConfigError};
@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use std::thread;
 
 /// Built-in data for `balas cli`, such as the command docs that it shows when no server is reachable.
-const BUILTIN: cli::Builtin = cli::Builtin {
+const BUILTIN: cli::EmbedderConfig = cli::EmbedderConfig {
     redis_version: os::REDIS_VERSION,
     command_docs: commands::all_docs,
     read_script: |path| std::fs::read(path),
@@ -89,10 +89,10 @@ fn dispatch() -> DispatchOutcome {
     let administer = || admin::run(&tool_args(&args), top::run, ABILITIES);
     let code = match words[..] {
         [file, ..] if has_stock_name && role.is_none() && Path::new(file).is_file() => {
-            return configure(&args, Mode::Server);
+            return configure(&args, ProcessMode::Server);
         }
         ["sentinel", file, ..] if has_stock_name && Path::new(file).is_file() => {
-            return configure(rest, Mode::Sentinel);
+            return configure(rest, ProcessMode::Sentinel);
         }
         ["-h" | "--help", ..] | ["server" | "sentinel", "-h" | "--help", ..] | ["sentinel"]
             if !has_stock_name =>
@@ -106,7 +106,7 @@ fn dispatch() -> DispatchOutcome {
             say!("Balas {} (compatible with Redis {})", os::BALAS_VERSION, os::REDIS_VERSION);
             ExitCode::SUCCESS
         }
-        ["version"] => return configure(&["--version".into()], Mode::Server),
+        ["version"] => return configure(&["--version".into()], ProcessMode::Server),
         ["cli", ..] if has_stock_name => cli::run(tool_args(rest), BUILTIN),
         ["cli", ..] => admin::run_cli(tool_args(rest), BUILTIN),
         ["benchmark", ..] if has_stock_name => benchmark::run(tool_args(rest)),
@@ -115,14 +115,14 @@ fn dispatch() -> DispatchOutcome {
         ["check-aof", ..] => checked(process::check_aof(rest, role.is_none())),
         ["check-config", ..] => {
             let args = without_sentinel_flag(rest);
-            let mode = mode_of(rest, Mode::Server);
+            let mode = mode_of(rest, ProcessMode::Server);
             checked(Ok(process::check_config(&args, mode, describe)))
         }
-        ["server", ..] => return configure(rest, Mode::Server),
+        ["server", ..] => return configure(rest, ProcessMode::Server),
         ["sentinel", _, ..] if is_meant_as_command(&words[..2], has_stock_name) => administer(),
-        ["sentinel", ..] => return configure(rest, Mode::Sentinel),
+        ["sentinel", ..] => return configure(rest, ProcessMode::Sentinel),
         [_, ..] if is_meant_as_command(&words[..1], has_stock_name) => administer(),
-        _ => return configure(&args, Mode::Server),
+        _ => return configure(&args, ProcessMode::Server),
     };
     DispatchOutcome::Exit(code)
 }
@@ -191,8 +191,8 @@ fn without_sentinel_flag(args: &[String]) -> Vec<String> {
     kept.map(|(_, arg)| arg.clone()).collect()
 }
 
-fn mode_of(args: &[String], default: Mode) -> Mode {
-    if args.iter().any(|arg| arg == "--sentinel") { Mode::Sentinel } else { default }
+fn mode_of(args: &[String], default: ProcessMode) -> ProcessMode {
+    if args.iter().any(|arg| arg == "--sentinel") { ProcessMode::Sentinel } else { default }
 }
 
 /// Formats an error with passwords redacted, and appends a suggestion if a directive is mistyped.
@@ -203,7 +203,7 @@ fn describe(error: &ConfigError) -> String {
     secrets::hide(error) + &advice.map(|advice| format!("\n{advice}")).unwrap_or_default()
 }
 
-fn configure(args: &[String], mode: Mode) -> DispatchOutcome {
+fn configure(args: &[String], mode: ProcessMode) -> DispatchOutcome {
     let code = match server_args::parse(&without_sentinel_flag(args), mode_of(args, mode)) {
         Ok(server_args::CliAction::Version) => {
             say!("{}", server_args::version());

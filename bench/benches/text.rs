@@ -3,7 +3,7 @@
 use keyspace::types::Limits;
 use keyspace::types::hash::HashValue;
 use nix::time::ClockId;
-use search::{Definition, Document, Index, Request, Source};
+use search::{Definition, Document, Index, Request, SourceValue};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use std::alloc::System;
 use std::error::Error;
@@ -33,7 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 let mut hash = HashValue::new();
                 fields.chunks(2).for_each(|pair| _ = hash.set(pair[0], pair[1], &Limits::default()));
                 let start = cpu_time()?;
-                index.put(key, Document::extract(&definition, Source::Hash { hash: &hash, now_ms: 0 }));
+                index.put(key, Document::extract(&definition, SourceValue::Hash { hash: &hash, now_ms: 0 }));
                 spent += cpu_time()? - start;
             }
             [b"search", arguments @ ..] => {

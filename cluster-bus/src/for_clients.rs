@@ -14,7 +14,7 @@ pub struct ClientFacingInfo {
 
 /// How a client is connected, which determines the node addresses that it receives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ClientKind {
+pub struct ClientConnectionKind {
     pub uses_tls: bool,
     pub uses_ipv6: bool,
     /// The client is on the nodes' network, and has asked for their internal addresses.
@@ -23,7 +23,7 @@ pub struct ClientKind {
 
 impl ClientFacingInfo {
     /// Returns the address to report to `client`. `own` is the node's internal address, which other nodes use.
-    pub fn address(&self, own: Address, client: ClientKind) -> Address {
+    pub fn address(&self, own: Address, client: ClientConnectionKind) -> Address {
         if client.is_internal {
             return own;
         }

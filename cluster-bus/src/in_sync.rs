@@ -6,7 +6,7 @@ use std::fmt;
 
 /// Orders a shard's in-sync sets: first by epoch, then by version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct SetStamp {
+pub struct InSyncSetVersion {
     /// The configuration epoch of the master that proposed the set.
     pub epoch: Epoch,
     pub version: u64,
@@ -16,7 +16,7 @@ pub struct SetStamp {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InSyncSet {
     pub shard: ShardId,
-    pub stamp: SetStamp,
+    pub stamp: InSyncSetVersion,
     /// The number of recent failovers that proved unnecessary, because the old master reappeared right afterward.
     pub false_failovers: u8,
     /// The master and the replicas. Empty if the shard has become asynchronous.
@@ -40,7 +40,7 @@ impl InSyncSet {
         };
         Some(InSyncSet {
             shard: ShardId::parse(shard.as_bytes())?,
-            stamp: SetStamp { epoch: Epoch(epoch.parse().ok()?), version: version.parse().ok()? },
+            stamp: InSyncSetVersion { epoch: Epoch(epoch.parse().ok()?), version: version.parse().ok()? },
             false_failovers: false_failovers.parse().ok()?,
             members: members
                 .split_terminator(',')
@@ -52,7 +52,7 @@ impl InSyncSet {
 
 impl fmt::Display for InSyncSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let InSyncSet { shard, stamp: SetStamp { epoch, version }, false_failovers, members } = self;
+        let InSyncSet { shard, stamp: InSyncSetVersion { epoch, version }, false_failovers, members } = self;
         let members: Vec<&str> = members.iter().map(NodeId::as_str).collect();
         write!(f, "{shard}:{epoch}:{version}:{false_failovers}:{}", members.join(","))
     }

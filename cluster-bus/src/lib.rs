@@ -45,12 +45,12 @@ mod machine;
 pub mod sim;
 
 pub use flags::NodeFlags;
-pub use for_clients::{ClientFacingInfo, ClientKind};
+pub use for_clients::{ClientFacingInfo, ClientConnectionKind};
 pub use id::{Address, Epoch, ID_LEN, MigrationId, NodeId, NodeIp, ShardId};
-pub use in_sync::{InSyncSet, SetStamp, VotePledge};
+pub use in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
 pub use machine::*;
 pub use nodes_conf::{ConfError, ConfProblem, NodeLineFormat, NodeRecord, NodesConf};
 pub use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, SlotSet, bitmap_has, bitmap_slots};
-pub use roster::{DropReason, ReplicaRoster, ReviewRound, RosterChange, RosterReplica};
+pub use roster::{DropReason, ReplicaRoster, ReviewContext, RosterChange, ReplicaObservation};
 pub use routing::{RouteNode, RoutingTable};
 pub use transfer::{Stage, Transfer};

@@ -473,7 +473,7 @@ mod tests {
         let conf = NodesConf::parse(good.as_bytes(), false).unwrap();
         let (a, b) = (node_id(A).unwrap(), node_id(B).unwrap());
         let shard = ShardId::parse(B.as_bytes()).unwrap();
-        let stamp = crate::SetStamp { epoch: Epoch(1), version: 7 };
+        let stamp = crate::InSyncSetVersion { epoch: Epoch(1), version: 7 };
         assert_eq!(conf.in_sync_sets[0], InSyncSet { shard, stamp, false_failovers: 2, members: vec![a, b] });
         assert_eq!(conf.in_sync_sets[1].members, []);
         assert_eq!(conf.pledges, [VotePledge { shard, candidate: a, epoch: Epoch(3) }]);

@@ -28,7 +28,7 @@ pub(crate) const STEP_MAX_MS: i64 = 200;
 
 /// The master's state during one review of its replicas. There are about ten rounds per second.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ReviewRound {
+pub struct ReviewContext {
     /// Monotonic time.
     pub now_ms: i64,
     pub log_end: u64,
@@ -42,7 +42,7 @@ pub struct ReviewRound {
 
 /// A replica's status in one review round.
 #[derive(Clone, Debug)]
-pub struct RosterReplica<Id> {
+pub struct ReplicaObservation<Id> {
     pub id: Id,
     /// The offset that the replica has acknowledged on its current connection.
     pub acked_offset: Option<u64>,
@@ -87,7 +87,7 @@ impl RosterChange {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
+enum MembershipState {
     /// The replica will be listed once it reaches this offset, which is set in the first round after the master starts
     /// waiting for it.
     Joining(Option<u64>),
@@ -98,7 +98,7 @@ enum State {
 #[derive(Debug)]
 struct AwaitedReplica<Id> {
     id: Id,
-    state: State,
+    state: MembershipState,
     /// Whether the replica could be elected, because some voter may consider it a member of the in-sync set.
     is_electable: bool,
     /// Whether the replica has rejoined since the last set was stored. It may rejoin only once, so that a flapping
@@ -117,12 +117,12 @@ pub struct ReplicaRoster<Id> {
     /// Dropped replicas that still hold every acknowledged write, because the master has refused writes since dropping
     /// them.
     still_complete: Vec<Id>,
-    last: Option<ReviewRound>,
+    last: Option<ReviewContext>,
 }
 
 impl<Id> AwaitedReplica<Id> {
-    fn new(id: Id, state: State) -> AwaitedReplica<Id> {
-        let is_electable = state == State::Listed;
+    fn new(id: Id, state: MembershipState) -> AwaitedReplica<Id> {
+        let is_electable = state == MembershipState::Listed;
         AwaitedReplica {
             id,
             state,
@@ -136,11 +136,11 @@ impl<Id> AwaitedReplica<Id> {
     }
 
     fn is_dropped(&self) -> bool {
-        self.state == State::Dropped
+        self.state == MembershipState::Dropped
     }
 
     /// Updates how long the replica has been silent, disconnected or lagging.
-    fn measure(&mut self, peer: Option<&RosterReplica<Id>>, round: &ReviewRound, last: &ReviewRound) {
+    fn measure(&mut self, peer: Option<&ReplicaObservation<Id>>, round: &ReviewContext, last: &ReviewContext) {
         let step_ms = (round.now_ms - last.now_ms).clamp(0, STEP_MAX_MS);
         let lasted = |ms: i64, lasts: bool, step_ms: i64| if lasts { ms + step_ms } else { 0 };
         self.silent_ms = lasted(self.silent_ms, !peer.is_some_and(|peer| peer.has_answered), step_ms);
@@ -148,7 +148,7 @@ impl<Id> AwaitedReplica<Id> {
             (peer.and_then(|peer| peer.acked_offset), if round.is_busy { 0 } else { step_ms });
         self.offline_ms = lasted(self.offline_ms, acked.is_none(), step_ms);
         let is_behind = acked.is_some_and(|acked| match self.state {
-            State::Joining(Some(offset)) if acked < offset => true,
+            MembershipState::Joining(Some(offset)) if acked < offset => true,
             _ => acked < last.asked_offset && acked <= self.acked_offset,
         });
         let is_applying = peer.is_some_and(|peer| peer.is_applying);
@@ -156,7 +156,7 @@ impl<Id> AwaitedReplica<Id> {
         self.acked_offset = acked.unwrap_or(0);
     }
 
-    fn fault(&self, peer: Option<&RosterReplica<Id>>, is_needed: bool) -> Option<DropReason> {
+    fn fault(&self, peer: Option<&ReplicaObservation<Id>>, is_needed: bool) -> Option<DropReason> {
         match () {
             () if peer.is_some_and(|peer| peer.must_stay) => None,
             () if peer.is_some_and(|peer| !peer.is_eligible) => Some(DropReason::Ineligible),
@@ -173,7 +173,7 @@ impl<Id> AwaitedReplica<Id> {
 impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     /// Creates a roster with `members` already listed. Each member must hold every acknowledged write.
     pub fn new(members: impl IntoIterator<Item = Id>) -> ReplicaRoster<Id> {
-        let awaited = members.into_iter().map(|id| AwaitedReplica::new(id, State::Listed)).collect();
+        let awaited = members.into_iter().map(|id| AwaitedReplica::new(id, MembershipState::Listed)).collect();
         ReplicaRoster { awaited, still_complete: Vec::new(), last: None }
     }
 
@@ -184,7 +184,7 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
 
     /// Returns the replicas in the newest in-sync set.
     pub fn listed(&self) -> impl Iterator<Item = &Id> {
-        self.awaited.iter().filter(|replica| replica.state == State::Listed).map(|replica| &replica.id)
+        self.awaited.iter().filter(|replica| replica.state == MembershipState::Listed).map(|replica| &replica.id)
     }
 
     /// Returns the replicas that could be elected.
@@ -207,12 +207,12 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     pub fn admit(&mut self, id: Id) {
         match self.awaited.iter_mut().find(|replica| replica.id == id) {
             Some(replica) if replica.is_dropped() => {
-                (replica.state, replica.is_electable) = (State::Joining(None), true)
+                (replica.state, replica.is_electable) = (MembershipState::Joining(None), true)
             }
             Some(replica) => replica.is_electable = true,
             None => self
                 .awaited
-                .push(AwaitedReplica { is_electable: true, ..AwaitedReplica::new(id, State::Joining(None)) }),
+                .push(AwaitedReplica { is_electable: true, ..AwaitedReplica::new(id, MembershipState::Joining(None)) }),
         }
     }
 
@@ -220,12 +220,12 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     ///
     /// Requires: when `round` was sampled, client replies were already waiting for every replica in
     /// [`ReplicaRoster::awaited`].
-    pub fn review(&mut self, round: ReviewRound, peers: &[RosterReplica<Id>]) -> Vec<(Id, RosterChange)> {
+    pub fn review(&mut self, round: ReviewContext, peers: &[ReplicaObservation<Id>]) -> Vec<(Id, RosterChange)> {
         let is_first = self.last.is_none();
         let last = self
             .last
             .replace(round)
-            .unwrap_or(ReviewRound { now_ms: round.now_ms, ..ReviewRound::default() });
+            .unwrap_or(ReviewContext { now_ms: round.now_ms, ..ReviewContext::default() });
         let mut staying = self.awaited.iter().filter(|replica| !replica.is_dropped()).count();
         let mut changes = Vec::new();
         for replica in &mut self.awaited {
@@ -233,29 +233,29 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
             replica.measure(peer, &round, &last);
             match (replica.fault(peer, staying <= round.min_replicas && !replica.is_dropped()), replica.state)
             {
-                (Some(_), State::Dropped) => {}
+                (Some(_), MembershipState::Dropped) => {}
                 (Some(reason), _) => {
-                    (replica.state, staying) = (State::Dropped, staying - 1);
+                    (replica.state, staying) = (MembershipState::Dropped, staying - 1);
                     changes.push((replica.id.clone(), RosterChange::Dropped(reason)));
                 }
-                (None, State::Dropped) if std::mem::replace(&mut replica.has_returned, true) => {}
-                (None, State::Dropped) => (replica.state, staying) = (State::Joining(None), staying + 1),
-                (None, State::Joining(offset)) => {
+                (None, MembershipState::Dropped) if std::mem::replace(&mut replica.has_returned, true) => {}
+                (None, MembershipState::Dropped) => (replica.state, staying) = (MembershipState::Joining(None), staying + 1),
+                (None, MembershipState::Joining(offset)) => {
                     let offset = offset.unwrap_or(round.log_end);
-                    let has_all = |peer: &RosterReplica<Id>| peer.acked_offset >= Some(offset);
-                    replica.state = State::Joining(Some(offset));
+                    let has_all = |peer: &ReplicaObservation<Id>| peer.acked_offset >= Some(offset);
+                    replica.state = MembershipState::Joining(Some(offset));
                     if peer.is_some_and(|peer| peer.is_eligible && peer.is_ready && has_all(peer)) {
-                        (replica.state, replica.is_electable) = (State::Listed, true);
+                        (replica.state, replica.is_electable) = (MembershipState::Listed, true);
                         changes.push((replica.id.clone(), RosterChange::Listed));
                     }
                 }
-                (None, State::Listed) => {}
+                (None, MembershipState::Listed) => {}
             }
         }
         for peer in peers {
             let keeps_up = (peer.has_answered || is_first) && peer.acked_offset >= Some(last.asked_offset);
             if peer.is_eligible && keeps_up && self.awaited().all(|id| *id != peer.id) {
-                self.awaited.push(AwaitedReplica::new(peer.id.clone(), State::Joining(None)));
+                self.awaited.push(AwaitedReplica::new(peer.id.clone(), MembershipState::Joining(None)));
             }
         }
         self.forget_complete();
@@ -291,7 +291,7 @@ mod tests {
     /// A master that writes 100 bytes per round, with one replica.
     struct Shard {
         roster: ReplicaRoster<u8>,
-        round: ReviewRound,
+        round: ReviewContext,
         is_applying: bool,
     }
 
@@ -299,7 +299,7 @@ mod tests {
         fn new(members: &[u8], min_replicas: usize) -> Shard {
             Shard {
                 roster: ReplicaRoster::new(members.iter().copied()),
-                round: ReviewRound { min_replicas, ..ReviewRound::default() },
+                round: ReviewContext { min_replicas, ..ReviewContext::default() },
                 is_applying: false,
             }
         }
@@ -312,7 +312,7 @@ mod tests {
         ) -> Option<(RosterChange, i64)> {
             (1..300).find_map(|rounds| {
                 let acked_offset = acked(self.round.log_end);
-                let peer = RosterReplica {
+                let peer = ReplicaObservation {
                     id: 1,
                     acked_offset,
                     has_answered,
@@ -321,7 +321,7 @@ mod tests {
                     is_ready: true,
                     must_stay: false,
                 };
-                let ReviewRound { now_ms, log_end, asked_offset, .. } = &mut self.round;
+                let ReviewContext { now_ms, log_end, asked_offset, .. } = &mut self.round;
                 (*now_ms, *log_end, *asked_offset) = (*now_ms + 100, *log_end + 100, *log_end + 100);
                 self.roster.review(self.round, &[peer]).first().map(|(_, change)| (*change, rounds * 100))
             })

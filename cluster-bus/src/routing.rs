@@ -2,7 +2,7 @@
 
 use crate::for_clients::ClientFacingInfo;
 use crate::id::{Address, Epoch, NodeId};
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use std::fmt;
@@ -52,7 +52,7 @@ pub struct RoutingTable {
     /// Whether `cluster_state` is `ok`.
     pub state_ok: bool,
     /// The reason this node is still waiting after a restart, if `cluster_state` has not been `ok` since startup.
-    pub restart_wait: Option<RestartWait>,
+    pub restart_wait: Option<RestartWaitReason>,
     /// Whether this node needs a write lease, meaning that it may accept writes only until
     /// [`Machine::writes_until_ms`](crate::Machine::writes_until_ms).
     pub needs_lease: bool,

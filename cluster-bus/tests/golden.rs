@@ -2,7 +2,7 @@
 //! them again, run `BALAS_CAPTURE=<path> cargo test -p balas-cluster-bus --test stock mixed_cluster`.
 
 use balas_cluster_bus::NodeFlags;
-use balas_cluster_bus::wire::{Body, Deframer, Extension, Heartbeat, Message};
+use balas_cluster_bus::wire::{Body, Deframer, Extension, HeartbeatKind, Message};
 
 const CAPTURED: &[u8] = include_bytes!("fixtures/heartbeats-7.0.15.bin");
 
@@ -16,7 +16,7 @@ fn frames() -> Vec<Vec<u8>> {
 fn decodes_messages_of_redis() {
     let frames = frames();
     assert_eq!(frames.len(), 2);
-    for (frame, expected_kind) in frames.iter().zip([Heartbeat::Ping, Heartbeat::Pong]) {
+    for (frame, expected_kind) in frames.iter().zip([HeartbeatKind::Ping, HeartbeatKind::Pong]) {
         let message = Message::decode(frame).unwrap();
         let header = &message.header;
         assert!(header.flags.any(NodeFlags::MASTER.with(NodeFlags::MYSELF)));

@@ -2,7 +2,7 @@
 //! arrays.
 
 use crate::parse::MAX_STORED_DEPTH;
-use crate::value::{Names, Number, PackedType, Value};
+use crate::value::{ShapeBuilder, Number, PackedType, Value};
 use ciborium_ll::{Decoder, Header, simple};
 
 /// CBOR tags for little-endian typed arrays. The BF16 tag is specific to Redis.
@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
     }
 
     fn object(&mut self, len: usize, levels_left: usize) -> Option<Value> {
-        let mut names = Names::default();
+        let mut names = ShapeBuilder::default();
         let mut values = Vec::new();
         for _ in 0..len {
             let Header::Text(Some(name_len)) = self.header()? else { return None };

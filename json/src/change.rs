@@ -1,7 +1,7 @@
 //! Modifies a document at the locations that a path matched.
 
 use crate::path::{Location, Target};
-use crate::value::{Array, FloatType, MAX_DEPTH, Names, Number, Value, View};
+use crate::value::{Array, FloatType, MAX_DEPTH, ShapeBuilder, Number, Value, View};
 use std::mem;
 use std::ops::Range;
 
@@ -152,7 +152,7 @@ impl Value {
         let Some((name, to_parent)) = location.0.split_last() else { return false };
         let add = |parent: &mut Value| match (parent.view(), name.view()) {
             (View::Object(object), View::String(name)) if object.get(name).is_none() => {
-                let mut names = Names::default();
+                let mut names = ShapeBuilder::default();
                 names.push(name);
                 parent.add_members(&names.0, &mut [value]);
                 true
@@ -169,7 +169,7 @@ impl Value {
         }
         // Add new members in batches. Removing a member moves the object's last member into the gap, so flush the batch
         // before each removal to get the same member order as adding them one by one.
-        let (mut names, mut values) = (Names::default(), Vec::new());
+        let (mut names, mut values) = (ShapeBuilder::default(), Vec::new());
         for (name, patch) in members.iter() {
             if patch.is_null() {
                 if self.view().as_object().is_some_and(|object| object.get(name).is_some()) {

@@ -24,8 +24,8 @@ pub use cbor::InvalidCbor;
 pub use change::CopyMode;
 pub use parse::ParseError;
 pub use path::{Budget, Location, Path, PathError, SetMode, Target, TargetError, TooComplex};
-pub use print::{Format, Output, Selection};
+pub use print::{Format, BoundedOutput, SelectedValues};
 pub use value::{
-    ArithmeticError, Array, BlockMover, Elements, FloatType, MAX_DEPTH, Members, Number, Object, Operator,
+    ArithmeticError, Array, DefragPolicy, Elements, FloatType, MAX_DEPTH, Members, Number, Object, Operator,
     Value, View,
 };

@@ -3,7 +3,7 @@
 //! Children of unfinished containers are collected on one stack, so each container is allocated once, at its final
 //! size.
 
-use crate::value::{FloatType, MAX_DEPTH, Names, Number, Value};
+use crate::value::{FloatType, MAX_DEPTH, ShapeBuilder, Number, Value};
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 
@@ -50,7 +50,7 @@ impl Value {
 
 struct Builder {
     values: Vec<Value>,
-    names: Names,
+    names: ShapeBuilder,
     floats: Option<FloatType>,
     levels_left: usize,
     /// Whether to disable the recursion limit of `serde_json`, so that only `levels_left` limits the depth. The limit
@@ -62,7 +62,7 @@ impl Builder {
     fn new(floats: Option<FloatType>, max_depth: usize) -> Builder {
         Builder {
             values: Vec::new(),
-            names: Names::default(),
+            names: ShapeBuilder::default(),
             floats,
             levels_left: max_depth,
             bypasses_serde_depth_limit: false,
@@ -177,7 +177,7 @@ impl<'de> Visitor<'de> for &mut Builder {
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let (first, first_name) = (self.open()?, self.names.0.len());
         self.names.0.reserve(256);
-        while members.next_key_seed(NextName(&mut self.names))?.is_some() {
+        while members.next_key_seed(MemberNameSeed(&mut self.names))?.is_some() {
             members.next_value_seed(&mut *self)?;
         }
         let object = Value::object(&self.names.0[first_name..], &mut self.values[first..]);
@@ -187,9 +187,9 @@ impl<'de> Visitor<'de> for &mut Builder {
 }
 
 /// Deserializes the next member name and appends it to the list.
-struct NextName<'a>(&'a mut Names);
+struct MemberNameSeed<'a>(&'a mut ShapeBuilder);
 
-impl<'de> DeserializeSeed<'de> for NextName<'_> {
+impl<'de> DeserializeSeed<'de> for MemberNameSeed<'_> {
     type Value = ();
 
     #[inline]
@@ -198,7 +198,7 @@ impl<'de> DeserializeSeed<'de> for NextName<'_> {
     }
 }
 
-impl Visitor<'_> for NextName<'_> {
+impl Visitor<'_> for MemberNameSeed<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

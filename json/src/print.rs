@@ -14,36 +14,36 @@ pub struct Format<'a> {
 const MAX_PIECE_BYTES: usize = 256 << 10;
 
 /// An output buffer with a size limit.
-pub trait Output {
+pub trait BoundedOutput {
     /// Returns the buffer to append to, or `None` if the output is full. The caller will append at least `bytes` bytes.
     fn room_for(&mut self, bytes: usize) -> Option<&mut Vec<u8>>;
 }
 
 /// Borrowed parts of a document that are printed as a single JSON value.
-pub enum Selection<'a> {
+pub enum SelectedValues<'a> {
     One(View<'a>),
     Array(Vec<View<'a>>),
-    Object(Vec<(&'a [u8], Selection<'a>)>),
+    Object(Vec<(&'a [u8], SelectedValues<'a>)>),
 }
 
 impl Format<'_> {
     /// Appends `selection` as JSON text, stopping early if the output is full.
-    pub fn write(&self, selection: &Selection<'_>, out: &mut impl Output) {
+    pub fn write(&self, selection: &SelectedValues<'_>, out: &mut impl BoundedOutput) {
         self.write_selection(0, selection, out);
     }
 
     /// Returns an upper bound on the whitespace that this format adds.
-    pub fn added_bytes(&self, selection: &Selection<'_>) -> usize {
+    pub fn added_bytes(&self, selection: &SelectedValues<'_>) -> usize {
         // The deepest level at which matches are printed: inside an object of arrays.
         const LEVEL: usize = 2;
         let own = 2 * self.added_bytes_at(LEVEL, View::Null);
         match selection {
             _ if self.is_compact() => 0,
-            Selection::One(value) => self.added_bytes_at(LEVEL, *value),
-            Selection::Array(all) => {
+            SelectedValues::One(value) => self.added_bytes_at(LEVEL, *value),
+            SelectedValues::Array(all) => {
                 all.iter().map(|value| self.added_bytes_at(LEVEL, *value)).fold(own, usize::saturating_add)
             }
-            Selection::Object(all) => {
+            SelectedValues::Object(all) => {
                 all.iter().map(|(_, part)| self.added_bytes(part)).fold(own, usize::saturating_add)
             }
         }
@@ -64,20 +64,20 @@ impl Format<'_> {
         }
     }
 
-    fn write_selection(&self, level: usize, selection: &Selection<'_>, out: &mut impl Output) -> Option<()> {
+    fn write_selection(&self, level: usize, selection: &SelectedValues<'_>, out: &mut impl BoundedOutput) -> Option<()> {
         match selection {
-            Selection::One(value) => self.write_at(level, *value, out),
-            Selection::Array(all) => {
+            SelectedValues::One(value) => self.write_at(level, *value, out),
+            SelectedValues::Array(all) => {
                 self.write_lines(level, *b"[]", all.iter().map(|value| (None, *value)), Self::write_at, out)
             }
-            Selection::Object(all) => {
+            SelectedValues::Object(all) => {
                 let members = all.iter().map(|(name, part)| (Some(*name), part));
                 self.write_lines(level, *b"{}", members, Self::write_selection, out)
             }
         }
     }
 
-    fn write_at(&self, level: usize, value: View<'_>, out: &mut impl Output) -> Option<()> {
+    fn write_at(&self, level: usize, value: View<'_>, out: &mut impl BoundedOutput) -> Option<()> {
         let is_split = || !self.is_compact() || value.memory_bytes() > MAX_PIECE_BYTES;
         match value {
             View::Array(array) if is_split() => self.write_lines(
@@ -96,7 +96,7 @@ impl Format<'_> {
         }
     }
 
-    fn write_lines<'v, T, O: Output>(
+    fn write_lines<'v, T, O: BoundedOutput>(
         &self,
         level: usize,
         [open, close]: [u8; 2],

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! **Invariant:** a slot's data is protected only by the slot's lock. Multiple slots are locked in ascending order of
-//! database, then slot. All slots in a [partition](Partitions) share one lock and one hash table.
+//! database, then slot. All slots in a [partition](PartitionLayout) share one lock and one hash table.
 //!
 //! *Exclusive access* means that no other thread is executing commands. An *extended stream* is a stream with state
 //! that Redis 7 and Valkey do not support, such as IDMP state.
@@ -23,14 +23,14 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::{Module, Slot};
 
 use crate::compressor::Compression;
-use crate::db::cells::Cells;
+use crate::db::cells::PartitionCells;
 use crate::db::slot::SlotData;
-use crate::db::snapshot::Snapshots;
+use crate::db::snapshot::SnapshotState;
 use crate::entry::Entry;
 use crate::key_counts::{EarliestFieldExpiries, HiddenSlots, KeyCounts, VisibleKeyCounts};
 use crate::linear::reversed;
 use crate::object::Object;
-use crate::partitions::Partitions;
+use crate::partitions::PartitionLayout;
 use crate::prefetch::{Address, prefetch};
 use crate::table::{Item, POSITION_BITS, Table};
 use crate::types::listpack::Element;
@@ -40,8 +40,8 @@ use lock_order::{HeldLock, Level};
 /// All databases of a node.
 pub struct Keyspace {
     dbs: Box<[Db]>,
-    partitions: Partitions,
-    pub(crate) snapshots: Arc<Snapshots>,
+    partitions: PartitionLayout,
+    pub(crate) snapshots: Arc<SnapshotState>,
     hidden: Arc<HiddenSlots>,
     compression: Compression,
 }
@@ -49,11 +49,11 @@ pub struct Keyspace {
 /// One numbered database.
 pub struct Db {
     index: usize,
-    partitions: Partitions,
-    cells: Cells,
+    partitions: PartitionLayout,
+    cells: PartitionCells,
     db_counts: OnceLock<Box<DbCounts>>,
     hidden: Arc<HiddenSlots>,
-    snapshots: Arc<Snapshots>,
+    snapshots: Arc<SnapshotState>,
 }
 
 struct DbCounts {
@@ -99,18 +99,18 @@ impl Keyspace {
 
     /// Creates an empty keyspace with one partition per slot.
     pub fn new(databases: usize) -> Keyspace {
-        Keyspace::with_partitions(databases, Partitions::PER_SLOT)
+        Keyspace::with_partitions(databases, PartitionLayout::PER_SLOT)
     }
 
     /// Creates an empty keyspace. Database 0 allocates its partitions up front, which saves an indirection per command
     /// and keeps the first keys from filling a tight `maxmemory` with overhead that eviction cannot free. Other
     /// databases allocate partitions on first use.
-    pub fn with_partitions(databases: usize, partitions: Partitions) -> Keyspace {
-        let (snapshots, hidden) = (Arc::new(Snapshots::default()), Arc::new(HiddenSlots::default()));
+    pub fn with_partitions(databases: usize, partitions: PartitionLayout) -> Keyspace {
+        let (snapshots, hidden) = (Arc::new(SnapshotState::default()), Arc::new(HiddenSlots::default()));
         let db = |index| Db {
             index,
             partitions,
-            cells: if index == 0 { Cells::allocated(partitions.count()) } else { Cells::default() },
+            cells: if index == 0 { PartitionCells::allocated(partitions.count()) } else { PartitionCells::default() },
             db_counts: OnceLock::new(),
             hidden: hidden.clone(),
             snapshots: snapshots.clone(),
@@ -133,14 +133,14 @@ impl Keyspace {
     }
 
     #[inline]
-    pub fn partitions(&self) -> Partitions {
+    pub fn partitions(&self) -> PartitionLayout {
         self.partitions
     }
 
     /// Sets the *hidden* slots, whose keys are stored here but belong to another node. SCAN, RANDOMKEY, expiry and
     /// eviction skip hidden slots, whereas snapshots and FLUSHDB include them.
     pub fn hide(&self, slots: impl Iterator<Item = Slot>) {
-        debug_assert_eq!(self.partitions, Partitions::PER_SLOT);
+        debug_assert_eq!(self.partitions, PartitionLayout::PER_SLOT);
         self.hidden.set(slots);
     }
 

@@ -99,7 +99,7 @@ fn random_keys_are_evenly_distributed() {
 #[test]
 fn a_scan_visits_each_key_once() {
     scan_all(&Keyspace::new(1));
-    scan_all(&Keyspace::with_partitions(1, Partitions::standalone(16, 1)));
+    scan_all(&Keyspace::with_partitions(1, PartitionLayout::standalone(16, 1)));
 }
 
 fn scan_all(keyspace: &Keyspace) {
@@ -229,7 +229,7 @@ proptest! {
 
     #[test]
     fn a_database_behaves_like_a_map(steps in prop::collection::vec(step(), 1..400), bits in 0..12_u32) {
-        let keyspace = Keyspace::with_partitions(2, Partitions::standalone(1_usize << bits, 1));
+        let keyspace = Keyspace::with_partitions(2, PartitionLayout::standalone(1_usize << bits, 1));
         let db = keyspace.db(steps.len() % 2).unwrap();
         let mut model = Model::new();
         for step in steps {

@@ -5,7 +5,7 @@
 //! no snapshot copy, log entry or notification. A pass keeps only cursors between steps, so any command may run in
 //! between.
 
-pub use crate::defragmenter::{BlockContent, DefragCounts, IsSparse};
+pub use crate::defragmenter::{BlockContent, DefragCounts, SparsePagePredicate};
 
 use crate::db::Keyspace;
 use crate::db::slot::SlotData;
@@ -57,7 +57,7 @@ impl DefragPass {
     pub fn step(
         &mut self,
         keyspace: &Keyspace,
-        is_sparse: IsSparse,
+        is_sparse: SparsePagePredicate,
         budget: usize,
         tally: &mut DefragCounts,
     ) -> PassStatus {

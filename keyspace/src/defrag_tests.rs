@@ -12,7 +12,7 @@ use crate::types::zset::ZSetValue;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-const ALL: IsSparse = |_| true;
+const ALL: SparsePagePredicate = |_| true;
 
 /// Returns a value of each type with `len` elements.
 fn objects(len: usize) -> Vec<Object> {
@@ -108,7 +108,7 @@ fn survey(keyspace: &Keyspace) -> BTreeMap<String, Vec<*const u8>> {
 /// Runs a pass, and returns the tally of each step.
 fn run(
     keyspace: &Keyspace,
-    is_sparse: IsSparse,
+    is_sparse: SparsePagePredicate,
     budget: usize,
     mut between_steps: impl FnMut(),
 ) -> Vec<DefragCounts> {

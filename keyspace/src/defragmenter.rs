@@ -27,7 +27,7 @@ pub trait BlockContent {}
 impl<T> BlockContent for T {}
 
 /// Decides whether the block that contains a value is in a sparse page, and should move.
-pub type IsSparse = fn(&dyn BlockContent) -> bool;
+pub type SparsePagePredicate = fn(&dyn BlockContent) -> bool;
 
 /// Defragmentation statistics. A visited block is a hit if it was moved, and a miss otherwise. A key is a hit if any of
 /// its blocks was moved.
@@ -58,7 +58,7 @@ pub struct ResumePoint {
 
 /// Moves memory blocks out of sparse pages, within the budget of one defragmentation step.
 pub struct Defragmenter {
-    is_sparse: IsSparse,
+    is_sparse: SparsePagePredicate,
     /// The number of blocks that may still be visited.
     budget: usize,
     pub tally: DefragCounts,
@@ -68,7 +68,7 @@ pub struct Defragmenter {
 }
 
 impl Defragmenter {
-    pub fn new(is_sparse: IsSparse, budget: usize) -> Defragmenter {
+    pub fn new(is_sparse: SparsePagePredicate, budget: usize) -> Defragmenter {
         let (tally, from) = Default::default();
         Defragmenter { is_sparse, budget, tally, from, next_part: 0, stopped_at: None }
     }
@@ -188,7 +188,7 @@ impl Defragmenter {
 
     /// Returns whether a B-tree should be rebuilt: it is small enough, and `has_sparse` finds one of its blocks in a
     /// sparse page.
-    pub fn must_move_tree(&mut self, len: usize, has_sparse: impl FnOnce(IsSparse) -> bool) -> bool {
+    pub fn must_move_tree(&mut self, len: usize, has_sparse: impl FnOnce(SparsePagePredicate) -> bool) -> bool {
         if !(1..=MAX_TREE_LEN).contains(&len) {
             return false;
         }
@@ -203,7 +203,7 @@ impl Defragmenter {
         &mut self,
         tree: &mut T,
         len: usize,
-        has_sparse: impl FnOnce(&T, IsSparse) -> bool,
+        has_sparse: impl FnOnce(&T, SparsePagePredicate) -> bool,
     ) {
         if self.must_move_tree(len, |is_sparse| has_sparse(tree, is_sparse)) {
             *tree = tree.clone();
@@ -218,6 +218,6 @@ impl Defragmenter {
 
 /// Returns whether a B-tree key's bytes, or the tree node that holds the key, are in a sparse page.
 #[expect(clippy::borrowed_box, reason = "the address of the box is that of the node")]
-pub(crate) fn is_name_sparse(name: &Box<[u8]>, is_sparse: IsSparse) -> bool {
+pub(crate) fn is_name_sparse(name: &Box<[u8]>, is_sparse: SparsePagePredicate) -> bool {
     is_sparse(name) || name.first().is_some_and(|first| is_sparse(first))
 }

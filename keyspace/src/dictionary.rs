@@ -37,10 +37,10 @@ static DICTIONARY_SLOTS: [DictionarySlot; 64] = [const { DictionarySlot::new() }
 struct DictionarySlot {
     content: ArcSwapOption<Vec<u8>>,
     /// Updated by writers, so kept on a separate cache line from `content`, which readers need.
-    counts: CachePadded<Counts>,
+    counts: CachePadded<DictionaryUsage>,
 }
 
-struct Counts {
+struct DictionaryUsage {
     /// The reference count: one per stored string, plus [`HANDLE`] while the [`Dictionary`] exists.
     users: AtomicU64,
     plain_bytes: AtomicU64,
@@ -52,7 +52,7 @@ const HANDLE: u64 = 1 << 63;
 
 impl DictionarySlot {
     const fn new() -> DictionarySlot {
-        let counts = Counts {
+        let counts = DictionaryUsage {
             users: AtomicU64::new(0),
             plain_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),

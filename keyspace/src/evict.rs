@@ -164,7 +164,7 @@ pub struct Victim<'k> {
 
 /// Why no key was selected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NoVictim {
+pub enum NoVictimReason {
     /// No key is eligible under the policy.
     NoneAllowed,
     /// The caller's `gives_up` callback canceled the wait for a slot lock.
@@ -239,7 +239,7 @@ impl Evictor {
         now_ms: i64,
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
-    ) -> Result<Victim<'k>, NoVictim> {
+    ) -> Result<Victim<'k>, NoVictimReason> {
         if self.config != config {
             *self = Evictor { config, ..Evictor::default() };
         }
@@ -260,7 +260,7 @@ impl Evictor {
             }
             while let Some(Candidate { db, slot, hash, stamp, .. }) = self.pool.pop() {
                 let Some(db) = keyspace.db(db).filter(|db| !db.is_hidden(slot)) else { continue };
-                let slot = db.lock_unless(slot, gives_up).ok_or(NoVictim::GaveUp)?;
+                let slot = db.lock_unless(slot, gives_up).ok_or(NoVictimReason::GaveUp)?;
                 self.pool.last().inspect(|next| next.value.prefetch(1));
                 let is_unchanged = |entry: &&Entry| {
                     policy.stamp(entry) == stamp && (!policy.is_volatile() || entry.has_expiry())
@@ -297,11 +297,11 @@ impl Evictor {
         keyspace: &Keyspace,
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
-    ) -> Result<(), NoVictim> {
+    ) -> Result<(), NoVictimReason> {
         let populations = populations(keyspace, self.config.policy, rng);
         let keys: usize = populations.iter().map(|population| population.keys).sum();
         if keys == 0 {
-            return Err(NoVictim::NoneAllowed);
+            return Err(NoVictimReason::NoneAllowed);
         }
         if self.config.policy.is_random() {
             self.pool.clear();
@@ -321,7 +321,7 @@ impl Evictor {
         populations: &[EvictableKeys<'_>],
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
-    ) -> Result<usize, NoVictim> {
+    ) -> Result<usize, NoVictimReason> {
         let EvictionConfig { policy, lfu, .. } = self.config;
         let now_ms = self.now_ms;
         let read_keys =

@@ -135,7 +135,7 @@ fn deleted_candidates_are_skipped() {
     keyspace.dbs().iter().for_each(|db| drop(db.take_all()));
     assert_eq!(
         evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).err(),
-        Some(NoVictim::NoneAllowed)
+        Some(NoVictimReason::NoneAllowed)
     );
     keyspace.db(0).unwrap().lock_write(Slot::of(b"only:1")).upsert(b"only:1", NewValue::Int(1), None);
     assert_eq!(&*evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap().key, b"only:1");
@@ -152,7 +152,7 @@ fn each_policy_waits_for_the_only_slot_and_finds_its_only_expiring_key() {
         let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
         let (config, held) =
             (EvictionConfig { policy, ..EvictionConfig::default() }, std::cell::Cell::new(Some(lock())));
-        assert_eq!(evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| true).err(), Some(NoVictim::GaveUp));
+        assert_eq!(evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| true).err(), Some(NoVictimReason::GaveUp));
         let victim = evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| held.take().is_none()).unwrap();
         assert!(!policy.is_volatile() || number(&victim) == 21);
     }

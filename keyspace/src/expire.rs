@@ -6,8 +6,8 @@
 //! | cycle | finds its work |
 //! |---|---|
 //! | [`ExpireCycle`] | by scanning each database in turn, and by probing random positions |
-//! | [`FieldCycle`] | by deadline |
-//! | [`StreamCycle`] | by visiting each stream that has IDMP (idempotency) records |
+//! | [`FieldExpireCycle`] | by deadline |
+//! | [`IdmpExpireCycle`] | by visiting each stream that has IDMP (idempotency) records |
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -151,18 +151,18 @@ impl ExpireCursor {
 }
 
 /// One run of the cycle that removes expired hash fields.
-pub struct FieldCycle {
+pub struct FieldExpireCycle {
     /// A min-heap of the slots with expired fields, as `(earliest expiry, database, slot)`.
     due: BinaryHeap<Reverse<(i64, usize, Slot)>>,
 }
 
-impl FieldCycle {
+impl FieldExpireCycle {
     /// Finds the slots with expired fields, without locking any.
-    pub fn begin(keyspace: &Keyspace, now_ms: i64) -> FieldCycle {
+    pub fn begin(keyspace: &Keyspace, now_ms: i64) -> FieldExpireCycle {
         let due = keyspace.dbs().iter().flat_map(|db| {
             db.slots_with_overdue_fields(now_ms).map(|(first_ms, slot)| Reverse((first_ms, db.index(), slot)))
         });
-        FieldCycle { due: due.collect() }
+        FieldExpireCycle { due: due.collect() }
     }
 
     pub fn is_done(&self) -> bool {
@@ -196,19 +196,19 @@ impl FieldCycle {
 
 /// The cycle that removes expired IDMP (idempotency) records from streams.
 #[derive(Default)]
-pub struct StreamCycle {
+pub struct IdmpExpireCycle {
     db: usize,
     slot: usize,
     /// The key of the last fully processed stream in the current slot.
     key: Option<Box<[u8]>>,
 }
 
-impl StreamCycle {
+impl IdmpExpireCycle {
     /// Visits one stream, and removes up to roughly `records` expired records. Returns false once all streams have been
     /// visited, in which case the next step starts over.
     pub fn step(&mut self, keyspace: &Keyspace, now_ms: i64, records: usize) -> bool {
         let Some(mut guard) = self.next_slot(keyspace) else {
-            *self = StreamCycle::default();
+            *self = IdmpExpireCycle::default();
             return false;
         };
         let Some((key, stream)) = guard.next_extended_stream(self.key.as_deref()) else {

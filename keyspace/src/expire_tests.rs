@@ -85,7 +85,7 @@ fn set_timed(keyspace: &Keyspace, db: usize, key: &str, times: &[i64]) {
 
 /// Removes the expired fields one by one, and returns their expiries.
 fn expire_fields(keyspace: &Keyspace, now_ms: i64) -> Vec<i64> {
-    let (mut cycle, mut removed) = (FieldCycle::begin(keyspace, now_ms), Vec::new());
+    let (mut cycle, mut removed) = (FieldExpireCycle::begin(keyspace, now_ms), Vec::new());
     while !cycle.is_done() {
         cycle.step(keyspace, now_ms, |guard, key| {
             let mut hash = guard.get_mut(key).unwrap().into_timed_mut::<HashValue>(key).unwrap();
@@ -106,7 +106,7 @@ fn timed(keyspace: &Keyspace) -> usize {
 fn fields_expire_in_the_order_of_their_deadlines_across_hashes_slots_and_databases() {
     let keyspace = Keyspace::new(3);
     set_timed(&keyspace, 0, "without", &[]);
-    assert!(FieldCycle::begin(&keyspace, i64::MAX).is_done());
+    assert!(FieldExpireCycle::begin(&keyspace, i64::MAX).is_done());
     for n in 0..900 {
         let key = if n % 2 == 0 { format!("{{tag}}{n}") } else { format!("key:{n}") };
         set_timed(&keyspace, n as usize % 3, &key, &[n, 1_799 - n]);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::R
 
 use protocol::slot::{SLOT_COUNT, Slot};
 
-use crate::partitions::Partitions;
+use crate::partitions::PartitionLayout;
 
 /// The number of partitions per group.
 const GROUP: usize = 128;
@@ -18,18 +18,18 @@ const GROUP: usize = 128;
 /// The number of keys per partition. A count is exact while the partition is locked. Otherwise, it may be slightly
 /// outdated. Methods identify a partition by its first slot.
 pub struct KeyCounts {
-    partitions: Partitions,
+    partitions: PartitionLayout,
     /// Allocated when the first key is added.
-    counts: OnceLock<Box<Counts>>,
+    counts: OnceLock<Box<PartitionCounters>>,
 }
 
-struct Counts {
+struct PartitionCounters {
     each: Box<[AtomicU32]>,
     groups: Box<[AtomicU64]>,
 }
 
 impl KeyCounts {
-    pub(crate) fn new(partitions: Partitions) -> KeyCounts {
+    pub(crate) fn new(partitions: PartitionLayout) -> KeyCounts {
         KeyCounts { partitions, counts: OnceLock::new() }
     }
 
@@ -53,7 +53,7 @@ impl KeyCounts {
     pub(crate) fn set(&self, slot: Slot, count: u32) {
         let counts = self.counts.get_or_init(|| {
             let each: Box<[_]> = (0..self.partitions.count()).map(|_| AtomicU32::new(0)).collect();
-            Box::new(Counts { groups: each.chunks(GROUP).map(|_| AtomicU64::new(0)).collect(), each })
+            Box::new(PartitionCounters { groups: each.chunks(GROUP).map(|_| AtomicU64::new(0)).collect(), each })
         });
         let index = self.partitions.index(slot);
         let before = counts.each[index].load(Relaxed);
@@ -63,7 +63,7 @@ impl KeyCounts {
 
     /// Returns the first non-empty partition that starts at or after slot `from`.
     pub fn next(&self, from: usize) -> Option<Slot> {
-        let (Counts { each, groups }, from) = (&**self.counts.get()?, self.partitions.index_from(from));
+        let (PartitionCounters { each, groups }, from) = (&**self.counts.get()?, self.partitions.index_from(from));
         if each.get(from)?.load(Relaxed) > 0 {
             return self.partitions.slot_at(from);
         }
@@ -79,7 +79,7 @@ impl KeyCounts {
 
     /// Locates the key with overall rank `before`. Returns its slot, and its rank within that slot.
     pub(crate) fn locate_key(&self, before: usize) -> Option<(Slot, usize)> {
-        let (Counts { each, groups }, mut left) = (&**self.counts.get()?, before as u64);
+        let (PartitionCounters { each, groups }, mut left) = (&**self.counts.get()?, before as u64);
         let first = GROUP * locate(groups, |group| group.load(Relaxed), &mut left).unwrap_or(0);
         let at = locate(&each[first..], |count| count.load(Relaxed).into(), &mut left)?;
         Some((self.partitions.slot_at(first + at)?, left as usize))
@@ -211,13 +211,13 @@ impl VisibleKeyCounts<'_> {
 
 /// The earliest hash field expiry in each partition. A time is exact while the partition is locked.
 pub(crate) struct EarliestFieldExpiries {
-    partitions: Partitions,
+    partitions: PartitionLayout,
     /// Allocated when the first field gets an expiry. `i64::MAX` means that no field expires.
     times_ms: OnceLock<Box<[AtomicI64]>>,
 }
 
 impl EarliestFieldExpiries {
-    pub(crate) fn new(partitions: Partitions) -> EarliestFieldExpiries {
+    pub(crate) fn new(partitions: PartitionLayout) -> EarliestFieldExpiries {
         EarliestFieldExpiries { partitions, times_ms: OnceLock::new() }
     }
 
@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     fn key_counts(counts: &[(u16, u32)]) -> KeyCounts {
-        let key_counts = KeyCounts::new(Partitions::PER_SLOT);
+        let key_counts = KeyCounts::new(PartitionLayout::PER_SLOT);
         for &(slot, count) in counts {
             key_counts.set(Slot::new(slot).unwrap(), count);
         }

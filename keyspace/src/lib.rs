@@ -42,11 +42,11 @@ pub mod compression;
 pub mod evict;
 pub mod expire;
 
-pub use db::slot::{EntryMut, OldValue, SlotData, TimedMut};
-pub use db::snapshot::{Change, FlushedSlot, SlotSaver, SnapshotId};
+pub use db::slot::{EntryMut, OldValue, SlotData, ExpiringFieldsMut};
+pub use db::snapshot::{KeyChangeKind, FlushedSlot, SlotSaver, SnapshotId};
 pub use db::{Db, Keyspace, SlotGuard};
 pub use entry::{Entry, NewValue, Ref, RefMut, StringEncoding, ValueRef};
 pub use object::{Object, SharedObject, Type, ValueType};
-pub use partitions::Partitions;
+pub use partitions::PartitionLayout;
 pub use types::string::StringRef;
 pub use types::{intset, listpack, object};

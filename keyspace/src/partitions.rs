@@ -16,18 +16,18 @@ pub(crate) const PER_THREAD: usize = 8;
 
 /// The mapping from slots to partitions. It is the same for all databases in a keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Partitions {
+pub struct PartitionLayout {
     /// Each partition covers `2^slot_bits` consecutive slots.
     slot_bits: u32,
 }
 
-impl Partitions {
-    pub const PER_SLOT: Partitions = Partitions { slot_bits: 0 };
+impl PartitionLayout {
+    pub const PER_SLOT: PartitionLayout = PartitionLayout { slot_bits: 0 };
 
     /// Returns the partitioning for a standalone server.
-    pub fn standalone(databases: usize, threads: usize) -> Partitions {
+    pub fn standalone(databases: usize, threads: usize) -> PartitionLayout {
         let count = (SHARED / databases).max(PER_THREAD * threads).clamp(PER_THREAD, SHARED);
-        Partitions { slot_bits: SLOT_COUNT.ilog2() - count.ilog2() }
+        PartitionLayout { slot_bits: SLOT_COUNT.ilog2() - count.ilog2() }
     }
 
     /// Returns the first slot of the partition that contains `slot`.
@@ -66,7 +66,7 @@ mod tests {
         for (databases, threads, count) in
             [(1, 1, 4096), (16, 4, 256), (17, 1, 128), (1000, 1, 8), (1000, 8, 64)]
         {
-            assert_eq!(Partitions::standalone(databases, threads).count(), count);
+            assert_eq!(PartitionLayout::standalone(databases, threads).count(), count);
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Side tables: for each key, the clients that watch it, cache it, or are blocked on it. Most slots have no side
 //! tables.
 
-mod readers;
+mod tracking;
 
-pub use readers::TrackingClients;
+pub use tracking::TrackingClients;
 
 use crate::hash::hash;
 use crate::table::{Item, Table};

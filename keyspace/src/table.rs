@@ -70,14 +70,14 @@ const LANES: u64 = 0x0000_0101_0101_0101;
 
 /// A hash table. An empty table does not allocate. The root is stored inline, which saves a cache miss.
 pub struct Table<T> {
-    root: Root<T>,
+    root: TableInner<T>,
 }
 
 const _: () = assert!(size_of::<Table<Box<u8>>>() == 40);
 const _: () = assert!(size_of::<Bucket<Box<u8>>>() == 64);
 const _: () = assert!(FIRST.is_multiple_of(PREFETCHED) && SEGMENT.is_multiple_of(PREFETCHED));
 
-struct Root<T> {
+struct TableInner<T> {
     /// The first segment of buckets. Empty only if the table is empty.
     first: Vec<Bucket<T>>,
     rest: Option<Box<Segments<T>>>,
@@ -99,7 +99,7 @@ struct Bucket<T> {
 
 impl<T> Table<T> {
     pub const fn new() -> Table<T> {
-        Table { root: Root::new() }
+        Table { root: TableInner::new() }
     }
 
     #[inline]
@@ -319,7 +319,7 @@ impl<T: Item> Table<T> {
         let item = root.bucket_mut(root.index_of(hash)).remove(fingerprint(hash), key)?;
         root.len -= 1;
         if root.len == 0 {
-            self.root = Root::new();
+            self.root = TableInner::new();
         } else if root.bucket_count() > 1 && (root.len as usize) < root.bucket_count() * MIN_LOAD {
             root.merge();
         }
@@ -443,15 +443,15 @@ struct ItemLocation {
     place: usize,
 }
 
-impl<T> Default for Root<T> {
-    fn default() -> Root<T> {
-        Root::new()
+impl<T> Default for TableInner<T> {
+    fn default() -> TableInner<T> {
+        TableInner::new()
     }
 }
 
-impl<T> Root<T> {
-    const fn new() -> Root<T> {
-        Root { first: Vec::new(), rest: None, len: 0, buckets: 0 }
+impl<T> TableInner<T> {
+    const fn new() -> TableInner<T> {
+        TableInner { first: Vec::new(), rest: None, len: 0, buckets: 0 }
     }
 
     #[inline]
@@ -535,7 +535,7 @@ impl<T> Root<T> {
     }
 }
 
-impl<T: Item> Root<T> {
+impl<T: Item> TableInner<T> {
     fn place(&mut self, hash: u64, item: T) -> &mut T {
         let index = self.index_of(hash);
         self.bucket_mut(index).place(fingerprint(hash), item)

@@ -46,10 +46,10 @@ pub const FIRST_CLUSTER_VERSION: u64 = 1 << 32;
 pub const FIRST_RESERVED_ALIAS: &[u8] = b"\xff\xff";
 
 /// A change to one record: its kind, name and new contents. Empty contents drop the name.
-pub type Edit = (Kind, Vec<u8>, Vec<Vec<u8>>);
+pub type Edit = (RecordKind, Vec<u8>, Vec<Vec<u8>>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Kind {
+pub enum RecordKind {
     Index,
     Alias,
     /// One part of the [`WordList`] that holds an FT.SPELLCHECK dictionary.
@@ -58,19 +58,19 @@ pub enum Kind {
     Synonyms,
 }
 
-impl Kind {
+impl RecordKind {
     /// Returns the first word of an encoded record, and the prefix of its name.
     fn marks(self) -> (&'static [u8], &'static [u8]) {
         match self {
-            Kind::Index => (b"index", b""),
-            Kind::Alias => (b"alias", b""),
-            Kind::Dictionary => (b"alias", b"\xff\xffdictionary:"),
-            Kind::Synonyms => (b"alias", b"\xff\xffsynonyms:"),
+            RecordKind::Index => (b"index", b""),
+            RecordKind::Alias => (b"alias", b""),
+            RecordKind::Dictionary => (b"alias", b"\xff\xffdictionary:"),
+            RecordKind::Synonyms => (b"alias", b"\xff\xffsynonyms:"),
         }
     }
 
-    fn read<'n>(word: &[u8], name: &'n [u8]) -> Option<(Kind, &'n [u8])> {
-        let kinds = [Kind::Synonyms, Kind::Dictionary, Kind::Alias, Kind::Index].into_iter();
+    fn read<'n>(word: &[u8], name: &'n [u8]) -> Option<(RecordKind, &'n [u8])> {
+        let kinds = [RecordKind::Synonyms, RecordKind::Dictionary, RecordKind::Alias, RecordKind::Index].into_iter();
         kinds
             .filter(|kind| kind.marks().0 == word)
             .find_map(|kind| Some((kind, name.strip_prefix(kind.marks().1)?)))
@@ -85,15 +85,15 @@ pub struct Record {
     pub words: Vec<Vec<u8>>,
 }
 
-type Name = (Kind, Vec<u8>);
+type RecordKey = (RecordKind, Vec<u8>);
 
 /// All records, stored in immutable maps with structural sharing. Cloning and then changing a catalog is cheap, however
 /// large it is.
 #[derive(Clone, Default, Debug)]
 pub struct Catalog {
-    records: RedBlackTreeMapSync<Name, Arc<Record>>,
+    records: RedBlackTreeMapSync<RecordKey, Arc<Record>>,
     /// The version and name of each tombstone, oldest first.
-    dropped: RedBlackTreeSetSync<(u64, Name)>,
+    dropped: RedBlackTreeSetSync<(u64, RecordKey)>,
     last_version: u64,
     checksum: u64,
 }
@@ -106,7 +106,7 @@ impl PartialEq for Catalog {
 
 impl Eq for Catalog {}
 
-fn checksum_of((kind, name): &Name, record: &Record) -> u64 {
+fn checksum_of((kind, name): &RecordKey, record: &Record) -> u64 {
     let head = [&[*kind as u8][..], &record.version.to_le_bytes(), name];
     head.into_iter().chain(record.words.iter().map(Vec::as_slice)).fold(0, XxHash3_64::oneshot_with_seed)
 }
@@ -117,34 +117,34 @@ impl Catalog {
     }
 
     /// Returns the record of a name, unless it was dropped.
-    pub fn get(&self, kind: Kind, name: &[u8]) -> Option<&Record> {
+    pub fn get(&self, kind: RecordKind, name: &[u8]) -> Option<&Record> {
         self.records.get(&(kind, name.to_vec())).map(Arc::as_ref).filter(|record| !record.words.is_empty())
     }
 
     /// Returns the names and records of one kind, skipping tombstones.
-    pub fn iter(&self, wanted: Kind) -> impl Iterator<Item = (&[u8], &Record)> {
+    pub fn iter(&self, wanted: RecordKind) -> impl Iterator<Item = (&[u8], &Record)> {
         let found = self.records_of(wanted).filter(|(_, record)| !record.words.is_empty());
         found.map(|((_, name), record)| (&name[..], &**record))
     }
 
     /// Returns the names of one kind, including dropped ones.
-    pub fn names(&self, kind: Kind) -> impl Iterator<Item = &[u8]> {
+    pub fn names(&self, kind: RecordKind) -> impl Iterator<Item = &[u8]> {
         self.records_of(kind).map(|((_, name), _)| &name[..])
     }
 
-    fn records_of(&self, wanted: Kind) -> impl Iterator<Item = (&Name, &Arc<Record>)> {
+    fn records_of(&self, wanted: RecordKind) -> impl Iterator<Item = (&RecordKey, &Arc<Record>)> {
         self.records.range((wanted, Vec::new())..).take_while(move |((kind, _), _)| *kind == wanted)
     }
 
     /// Returns the names of one kind that belong to an index.
-    pub fn names_for(&self, kind: Kind, index: &[u8]) -> impl Iterator<Item = &[u8]> {
+    pub fn names_for(&self, kind: RecordKind, index: &[u8]) -> impl Iterator<Item = &[u8]> {
         self.iter(kind).filter(move |(_, record)| record.words[0] == index).map(|(name, _)| name)
     }
 
     /// Returns the edits that drop an index with its aliases and synonyms.
     pub fn dropping(&self, index: &[u8]) -> Vec<Edit> {
-        let mut edits = vec![(Kind::Index, index.to_vec(), Vec::new())];
-        for kind in [Kind::Alias, Kind::Synonyms] {
+        let mut edits = vec![(RecordKind::Index, index.to_vec(), Vec::new())];
+        for kind in [RecordKind::Alias, RecordKind::Synonyms] {
             edits.extend(self.names_for(kind, index).map(|name| (kind, name.to_vec(), Vec::new())));
         }
         edits
@@ -154,13 +154,13 @@ impl Catalog {
     /// tombstone of a reserved alias, which earlier releases forward without displaying it.
     pub fn skipping_scan(index: &[u8], fields: usize) -> Edit {
         let name = [FIRST_RESERVED_ALIAS, format!("altered:{fields}:").as_bytes(), index].concat();
-        (Kind::Alias, name, Vec::new())
+        (RecordKind::Alias, name, Vec::new())
     }
 
     /// Returns whether the index's last change included the [`Catalog::skipping_scan`] marker.
     pub fn skips_scan(&self, index: &[u8], fields: usize) -> bool {
         let (kind, name, _) = Catalog::skipping_scan(index, fields);
-        let both = self.records.get(&(kind, name)).zip(self.get(Kind::Index, index));
+        let both = self.records.get(&(kind, name)).zip(self.get(RecordKind::Index, index));
         both.is_some_and(|(mark, record)| mark.version == record.version)
     }
 
@@ -188,7 +188,7 @@ impl Catalog {
         Catalog::of_edits(names.records.keys().map(|key| (key.0, key.1.clone(), words(key))), version)
     }
 
-    fn insert(&mut self, name: Name, record: Arc<Record>) {
+    fn insert(&mut self, name: RecordKey, record: Arc<Record>) {
         self.remove(&name);
         if record.words.is_empty() {
             self.dropped.insert_mut((record.version, name.clone()));
@@ -198,7 +198,7 @@ impl Catalog {
         self.records.insert_mut(name, record);
     }
 
-    fn remove(&mut self, name: &Name) {
+    fn remove(&mut self, name: &RecordKey) {
         let Some(record) = self.records.get(name) else { return };
         self.dropped.remove_mut(&(record.version, name.clone()));
         self.checksum ^= checksum_of(name, record);
@@ -251,7 +251,7 @@ impl Catalog {
         for record in &records {
             let words: Vec<&[u8]> = record.items().iter().map(Value::bytes).collect::<Option<_>>()?;
             let [kind, name, version, words @ ..] = &words[..] else { return None };
-            let (kind, name) = Kind::read(kind, name)?;
+            let (kind, name) = RecordKind::read(kind, name)?;
             let words = words.iter().map(|word| word.to_vec()).collect();
             catalog.insert((kind, name.to_vec()), Arc::new(Record { version: parse_u64(version)?, words }));
         }
@@ -265,7 +265,7 @@ mod tests {
 
     fn one(name: &str, version: u64, words: &str) -> Catalog {
         let words = words.split_whitespace().map(Vec::from).collect();
-        Catalog::of_edits([(Kind::Index, name.into(), words)], version)
+        Catalog::of_edits([(RecordKind::Index, name.into(), words)], version)
     }
 
     fn merged(parts: impl IntoIterator<Item = Catalog>) -> Catalog {
@@ -286,7 +286,7 @@ mod tests {
         assert_ne!(catalog.checksum(), merged(parts[..3].to_vec()).checksum());
         let reversed = merged(parts.into_iter().rev());
         assert_eq!((&catalog, catalog.checksum()), (&reversed, reversed.checksum()));
-        assert_eq!(catalog.iter(Kind::Index).map(|(name, _)| name).collect::<Vec<_>>(), [b"b"]);
+        assert_eq!(catalog.iter(RecordKind::Index).map(|(name, _)| name).collect::<Vec<_>>(), [b"b"]);
         assert!(
             catalog.clone().merge(one("a", 1, "SCHEMA x TAG")).is_empty(),
             "a dropped index stays dropped"

@@ -18,7 +18,7 @@
 //! [`OriginHints`] help to tell them apart.
 
 use crate::aof::{AofReader, Record};
-use crate::rdb::{Dialect, Event, Fork, Reader};
+use crate::rdb::{Dialect, Event, ServerFamily, Reader};
 use protocol::json_rules::{JsonSemantics, JsonWriteOrigin};
 use std::io::Read;
 
@@ -78,7 +78,7 @@ impl BaseOrigin {
         let is_named =
             |dialect: Dialect| field(dialect.producer().0) == Some(dialect.producer().1.as_bytes());
         let (producer, has_sign) = (reader.producer(), field(SIGN).is_some());
-        let is_valkey = producer.fork() == Some(Fork::Valkey);
+        let is_valkey = producer.fork() == Some(ServerFamily::Valkey);
         // Valkey reuses the snapshot from a full sync as its base. Such a base identifies the master, not the server
         // that logged the tail.
         if field("aof-base") == Some(b"0") && !is_valkey {
@@ -132,7 +132,7 @@ pub fn name_of(rules: JsonSemantics) -> &'static str {
 /// A strategy for replaying the tail, with the writer to assume. [`JsonWriteOrigin::Unknown`] uses Redis' semantics, as
 /// Balas 0.3 did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReplayAttempt {
+pub enum ReplayMode {
     /// The writer is known, either from the files or from `json-log-rules`.
     Certain(JsonWriteOrigin),
     /// The writer is a guess. The attempt fails at the first command that this writer could not have logged.
@@ -141,9 +141,9 @@ pub enum ReplayAttempt {
     Lenient(JsonWriteOrigin),
 }
 
-impl ReplayAttempt {
+impl ReplayMode {
     pub fn writer(self) -> JsonWriteOrigin {
-        let (ReplayAttempt::Certain(writer) | ReplayAttempt::Strict(writer) | ReplayAttempt::Lenient(writer)) =
+        let (ReplayMode::Certain(writer) | ReplayMode::Strict(writer) | ReplayMode::Lenient(writer)) =
             self;
         writer
     }
@@ -155,7 +155,7 @@ impl ReplayAttempt {
 
 /// The boundaries of an AOF.
 #[derive(Default)]
-pub struct Boundaries {
+pub struct AofBoundaries {
     /// The end position of each run of commands, and the run's semantics. Adjacent runs have different semantics.
     ends: Vec<(AofPosition, JsonSemantics)>,
     /// Whether the last boundary is a shutdown seal from a release that did not mark JSON writes.
@@ -164,7 +164,7 @@ pub struct Boundaries {
     is_any_signed: bool,
 }
 
-impl Boundaries {
+impl AofBoundaries {
     /// Records a boundary at `place` if the annotation `line` is a seal or a note.
     pub fn add(&mut self, place: AofPosition, line: &[u8]) {
         let text = str::from_utf8(line).unwrap_or_default().trim_end();
@@ -203,20 +203,20 @@ impl Boundaries {
     }
 
     /// Returns the ways to replay the tail, starting with the most likely one.
-    pub fn attempts(&self, base: BaseOrigin) -> Vec<ReplayAttempt> {
+    pub fn attempts(&self, base: BaseOrigin) -> Vec<ReplayMode> {
         match self.writer_of_tail(base) {
-            JsonWriteOrigin::Balas => vec![ReplayAttempt::Certain(JsonWriteOrigin::Balas)],
+            JsonWriteOrigin::Balas => vec![ReplayMode::Certain(JsonWriteOrigin::Balas)],
             JsonWriteOrigin::Valkey => vec![
-                ReplayAttempt::Strict(JsonWriteOrigin::Valkey),
-                ReplayAttempt::Strict(JsonWriteOrigin::Unknown),
+                ReplayMode::Strict(JsonWriteOrigin::Valkey),
+                ReplayMode::Strict(JsonWriteOrigin::Unknown),
             ],
             JsonWriteOrigin::Unknown => vec![
-                ReplayAttempt::Strict(JsonWriteOrigin::Unknown),
-                ReplayAttempt::Strict(JsonWriteOrigin::Valkey),
-                ReplayAttempt::Lenient(JsonWriteOrigin::Unknown),
+                ReplayMode::Strict(JsonWriteOrigin::Unknown),
+                ReplayMode::Strict(JsonWriteOrigin::Valkey),
+                ReplayMode::Lenient(JsonWriteOrigin::Unknown),
             ],
-            redis if base.may_be_balas => vec![ReplayAttempt::Lenient(redis)],
-            redis => vec![ReplayAttempt::Strict(redis)],
+            redis if base.may_be_balas => vec![ReplayMode::Lenient(redis)],
+            redis => vec![ReplayMode::Strict(redis)],
         }
     }
 

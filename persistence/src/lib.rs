@@ -21,7 +21,7 @@
 
 pub mod crc64;
 pub mod gzip;
-pub mod pieces;
+pub mod streaming_buffer;
 pub mod index_catalog;
 pub mod storage;
 pub mod aof;
@@ -31,4 +31,4 @@ pub mod rebuild;
 pub mod migration;
 pub mod check;
 
-pub use rdb::{Dialect, Feature, Features, Fork};
+pub use rdb::{Dialect, Feature, FeatureSummary, ServerFamily};

@@ -6,8 +6,8 @@ use keyspace::{Entry, ValueRef};
 use protocol::reply::command_len;
 
 use crate::aof::commands::command;
-use crate::pieces::StreamingBuffer;
-use crate::rdb::{Dialect, Features, Fork, depends_on_reader, dump_as};
+use crate::streaming_buffer::StreamingBuffer;
+use crate::rdb::{Dialect, FeatureSummary, ServerFamily, depends_on_reader, dump_as};
 use crate::rebuild;
 
 /// The maximum number of string bytes per command. Longer strings are split across several SETRANGE commands.
@@ -50,7 +50,7 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
             rebuild::entry(out, entry);
         }
         _ => {
-            let dialect = Dialect::Redis72.or_newer(Features::of(&value), Fork::Valkey);
+            let dialect = Dialect::Redis72.or_newer(FeatureSummary::of(&value), ServerFamily::Valkey);
             let payload = dump_as(value, dialect, false);
             command(
                 out,

@@ -8,8 +8,8 @@ use keyspace::{Entry, Object, ValueRef, with_value};
 use protocol::request::{Limits, ParseStep, RequestParser};
 
 use crate::aof::commands::command;
-use crate::pieces::StreamingBuffer;
-use crate::rdb::types::stream::rebuild::StreamRebuild;
+use crate::streaming_buffer::StreamingBuffer;
+use crate::rdb::types::stream::rebuild::StreamRebuilder;
 use crate::rdb::types::{Codec, string};
 use crate::rdb::{RawKey, RdbError, Value, ValueBody};
 
@@ -37,7 +37,7 @@ pub fn raw_parts<R: Read, E: From<RdbError>>(
     }
     let mut stream = match &tail {
         (len, Some(Value::Object(Object::Stream(groups)))) => {
-            Some(StreamRebuild::new(&raw.key, groups, *len))
+            Some(StreamRebuilder::new(&raw.key, groups, *len))
         }
         _ => None,
     };
@@ -76,7 +76,7 @@ fn raw_part(
     out: &mut Vec<u8>,
     key: &[u8],
     part: Value,
-    stream: Option<&mut StreamRebuild<'_>>,
+    stream: Option<&mut StreamRebuilder<'_>>,
     at_ms: i64,
 ) -> usize {
     if let (Some(stream), Value::Object(Object::Stream(entries))) = (stream, &part) {

@@ -301,10 +301,10 @@ fn a_missing_file_of_the_manifest_is_an_error() {
 
 #[test]
 fn the_aof_works_with_the_file_system() {
-    use balas_persistence::storage::Disk;
+    use balas_persistence::storage::DiskStorage;
     let dir = std::env::temp_dir().join(format!("balas-aof-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
-    let (disk, names) = (Disk::new(&dir), AofNames::default());
+    let (disk, names) = (DiskStorage::new(&dir), AofNames::default());
     let mut aof = AofWriter::open(disk.clone(), names.clone(), Manifest::default(), Some(10), |file| {
         file.write_all(&base(1))
     })

@@ -2,7 +2,7 @@
 
 mod support;
 
-use balas_persistence::pieces::StreamingBuffer;
+use balas_persistence::streaming_buffer::StreamingBuffer;
 use balas_persistence::rdb::*;
 use keyspace::access::LfuConfig;
 use keyspace::object::TypedValue;

@@ -110,7 +110,7 @@ fn load_entries(bytes: &[u8]) -> Vec<Entry> {
         match reader.next().unwrap() {
             Event::Entry(entry) => entries.push(entry.value.into_entry(&entry.key, entry.expire_at_ms)),
             Event::Eof(checksum) => {
-                assert_eq!(checksum, Checksum::Ok);
+                assert_eq!(checksum, ChecksumStatus::Ok);
                 return entries;
             }
             _ => {}

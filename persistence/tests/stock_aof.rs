@@ -7,7 +7,7 @@ mod support;
 
 use balas_persistence::aof::*;
 use balas_persistence::rdb::*;
-use balas_persistence::storage::{Disk, Storage, StorageFile, TemporaryFile, write_atomically};
+use balas_persistence::storage::{DiskStorage, Storage, StorageFile, TemporaryFile, write_atomically};
 use balas_tests::dir::TempDir;
 use balas_tests::runner::main;
 use balas_tests::wait::{SOON, wait_until};
@@ -46,7 +46,7 @@ fn write_base(mut file: &mut dyn Write, entries: &[(&str, &str)]) -> io::Result<
 #[test]
 fn redis_continues_our_aof() {
     let write_aof = |dir: &Path| {
-        let disk = Disk::new(dir);
+        let disk = DiskStorage::new(dir);
         let mut aof = AofWriter::open(disk, AofNames::default(), Manifest::default(), Some(1000), |file| {
             write_base(file, &[("from-base", "1")])
         })
@@ -65,9 +65,9 @@ fn redis_continues_our_aof() {
     // The AOF that Redis has continued can be loaded.
     client.ok(&["SET", "from-stock", "4"]);
     let names = AofNames::default();
-    let found = plan(&Disk::new(&*server.dir), &names).unwrap();
+    let found = plan(&DiskStorage::new(&*server.dir), &names).unwrap();
     assert_eq!(found.files.len(), 3);
-    assert_eq!(load_all(&Disk::new(&*server.dir), &found).last().unwrap(), "SET from-stock 4");
+    assert_eq!(load_all(&DiskStorage::new(&*server.dir), &found).last().unwrap(), "SET from-stock 4");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn the_aof_of_redis_is_loaded() {
     for line in ["MULTI", "SET b 2", "INCR b", "EXEC"] {
         client.call_line(line);
     }
-    let disk = Disk::new(&*server.dir);
+    let disk = DiskStorage::new(&*server.dir);
     let found = plan(&disk, &AofNames::default()).unwrap();
     assert!(found.files[0].is_base && found.files.last().unwrap().is_last);
     let mut loaded = load_all(&disk, &found);
@@ -94,7 +94,7 @@ fn the_aof_of_redis_is_loaded() {
 }
 
 /// Returns the keys in the base and the commands in the increments, one per line.
-fn load_all(disk: &Disk, plan: &LoadPlan) -> Vec<String> {
+fn load_all(disk: &DiskStorage, plan: &LoadPlan) -> Vec<String> {
     let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
     let mut lines = Vec::new();
     for file in &plan.files {
@@ -103,7 +103,7 @@ fn load_all(disk: &Disk, plan: &LoadPlan) -> Vec<String> {
             let mut keys = Keys(Vec::new());
             let mut reader = Reader::new(input, ReadOptions::default());
             let report = load(&mut reader, &mut keys).unwrap();
-            assert_eq!((report.keys, report.checksum), (keys.0.len() as u64, Checksum::Ok));
+            assert_eq!((report.keys, report.checksum), (keys.0.len() as u64, ChecksumStatus::Ok));
             lines.extend(keys.0.iter().map(|key| format!("base {}", text(key))));
             let (ahead, mut rest) = reader.into_parts();
             assert!(ahead.is_empty() && rest.read(&mut [0]).unwrap() == 0);
@@ -161,7 +161,7 @@ fn a_file_without_checksum_is_recognized() {
     let file = writer.finish().unwrap();
     assert_eq!(file, b"REDIS0011\xFF\0\0\0\0\0\0\0\0");
     let report = load(&mut Reader::new(&file[..], ReadOptions::default()), &mut Keys(Vec::new())).unwrap();
-    assert_eq!((report.checksum, report.bytes, report.version), (Checksum::Disabled, 18, 11));
+    assert_eq!((report.checksum, report.bytes, report.version), (ChecksumStatus::Disabled, 18, 11));
 }
 
 #[test]

@@ -5,25 +5,25 @@ use crate::error::ReplyError;
 use crate::number::{parse_i64, parse_u64};
 
 /// The start and end offsets of an argument in its buffer.
-pub type Range = (u32, u32);
+pub type ArgRange = (u32, u32);
 
-/// A sentinel start offset that marks a large argument. The range's end is then an index into [`LargeBytes`].
+/// A sentinel start offset that marks a large argument. The range's end is then an index into [`LargeArgumentSource`].
 const LARGE: u32 = u32::MAX;
 
 /// Returns the range that refers to the large argument `index`.
-pub fn large_range(index: usize) -> Range {
+pub fn large_range(index: usize) -> ArgRange {
     (LARGE, index as u32)
 }
 
 /// Provides a command's large arguments, each of which was read into its own buffer instead of the query buffer.
-pub trait LargeBytes {
+pub trait LargeArgumentSource {
     fn bytes(&self, index: usize) -> &[u8];
 }
 
-/// The placeholder `LargeBytes` for commands that have no large arguments.
+/// The placeholder `LargeArgumentSource` for commands that have no large arguments.
 struct NoLargeArguments;
 
-impl LargeBytes for NoLargeArguments {
+impl LargeArgumentSource for NoLargeArguments {
     fn bytes(&self, _: usize) -> &[u8] {
         panic!("the range of an argument is outside the buffer")
     }
@@ -33,8 +33,8 @@ impl LargeBytes for NoLargeArguments {
 #[derive(Clone, Copy)]
 pub struct Argv<'a> {
     buf: &'a [u8],
-    ranges: &'a [Range],
-    large: &'a dyn LargeBytes,
+    ranges: &'a [ArgRange],
+    large: &'a dyn LargeArgumentSource,
 }
 
 impl<'a> Argv<'a> {
@@ -42,12 +42,12 @@ impl<'a> Argv<'a> {
     ///
     /// Requires: the ranges are in ascending order and inside `buf`. Accessing the arguments may panic otherwise.
     #[inline]
-    pub fn new(buf: &'a [u8], ranges: &'a [Range]) -> Argv<'a> {
+    pub fn new(buf: &'a [u8], ranges: &'a [ArgRange]) -> Argv<'a> {
         Argv { buf, ranges, large: &NoLargeArguments }
     }
 
     /// Attaches the command's large arguments. Ranges created by [`large_range`] index into `large`.
-    pub fn with_large(self, large: &'a dyn LargeBytes) -> Argv<'a> {
+    pub fn with_large(self, large: &'a dyn LargeArgumentSource) -> Argv<'a> {
         Argv { large, ..self }
     }
 
@@ -66,7 +66,7 @@ impl<'a> Argv<'a> {
     }
 
     #[inline]
-    fn at(&self, (start, end): Range) -> &'a [u8] {
+    fn at(&self, (start, end): ArgRange) -> &'a [u8] {
         // A large argument's range is always out of bounds, so the bounds check detects it at no extra cost.
         self.buf.get(start as usize..end as usize).unwrap_or_else(|| self.large_at(end))
     }
@@ -97,7 +97,7 @@ impl<'a> Argv<'a> {
     ///
     /// Requires: no argument is large.
     #[inline]
-    pub fn append_to(&self, bytes: &mut Vec<u8>, ranges: &mut Vec<Range>) {
+    pub fn append_to(&self, bytes: &mut Vec<u8>, ranges: &mut Vec<ArgRange>) {
         let [(start, _), ..] = *self.ranges else { return };
         let [.., (_, end)] = *self.ranges else { return };
         bytes.extend_from_slice(&self.buf[start as usize..end as usize]);
@@ -119,7 +119,7 @@ impl<'a> Argv<'a> {
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
 pub struct ArgVec {
     buf: Vec<u8>,
-    ranges: Vec<Range>,
+    ranges: Vec<ArgRange>,
 }
 
 impl ArgVec {
@@ -149,7 +149,7 @@ impl ArgVec {
 
     /// Returns the number of allocated bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.buf.capacity() + self.ranges.capacity() * size_of::<Range>()
+        self.buf.capacity() + self.ranges.capacity() * size_of::<ArgRange>()
     }
 }
 
@@ -293,7 +293,7 @@ impl<'a> Args<'a> {
 mod tests {
     use super::*;
 
-    impl LargeBytes for [&[u8]; 2] {
+    impl LargeArgumentSource for [&[u8]; 2] {
         fn bytes(&self, index: usize) -> &[u8] {
             self[index]
         }

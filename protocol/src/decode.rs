@@ -119,11 +119,11 @@ fn length(digits: &[u8], max: usize) -> Result<usize, InvalidReply> {
 pub struct Decoder {
     limits: Limits,
     /// The stack of incomplete aggregates, outermost first.
-    open: Vec<Aggregate>,
+    open: Vec<PartialAggregate>,
 }
 
 #[derive(Debug)]
-struct Aggregate {
+struct PartialAggregate {
     kind: u8,
     elements: usize,
     items: Vec<Value>,
@@ -157,7 +157,7 @@ impl Decoder {
                         return Err(InvalidReply::Depth);
                     }
                     Some(Token::Aggregate { kind, elements }) => {
-                        self.open.push(Aggregate {
+                        self.open.push(PartialAggregate {
                             kind,
                             elements,
                             items: Vec::with_capacity(elements.min(16)),

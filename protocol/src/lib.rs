@@ -18,7 +18,7 @@
 //! **Invariant:** this crate does not use the dataset and does no IO. Its functions read slices and write to
 //! caller-provided buffers.
 
-mod absent;
+mod unsupported_types;
 pub mod glob;
 pub mod json_rules;
 pub mod lineage;
@@ -37,11 +37,11 @@ pub mod request;
 mod value;
 mod decode;
 
-pub use absent::UnsupportedType;
+pub use unsupported_types::UnsupportedType;
 pub use args::{ArgVec, Args, Argv};
 pub use decode::{Decoder, InvalidReply, Limits, ReplySkipper, SkippedReply};
 pub use error::{ErrorKind, ReplyError};
-pub use module::{Module, Modules};
+pub use module::{Module, ModuleSet};
 pub use reply::{Reply, Resp};
 pub use seed::Seed;
 pub use slot::{SLOT_COUNT, Slot, slot_of};

@@ -73,11 +73,11 @@ impl Module {
 
 /// A set of modules.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Modules(u8);
+pub struct ModuleSet(u8);
 
-impl Modules {
-    pub const NONE: Modules = Modules(0);
-    pub const ALL: Modules = Modules((1 << Module::ALL.len()) - 1);
+impl ModuleSet {
+    pub const NONE: ModuleSet = ModuleSet(0);
+    pub const ALL: ModuleSet = ModuleSet((1 << Module::ALL.len()) - 1);
 
     pub const fn contains(self, module: Module) -> bool {
         self.0 & 1 << module as u8 != 0
@@ -101,9 +101,9 @@ impl Modules {
     }
 }
 
-impl FromIterator<Module> for Modules {
-    fn from_iter<I: IntoIterator<Item = Module>>(modules: I) -> Modules {
-        let mut all = Modules::NONE;
+impl FromIterator<Module> for ModuleSet {
+    fn from_iter<I: IntoIterator<Item = Module>>(modules: I) -> ModuleSet {
+        let mut all = ModuleSet::NONE;
         modules.into_iter().for_each(|module| all.insert(module));
         all
     }

@@ -46,7 +46,7 @@ impl ReplyLimit {
 
 /// The part of a [`ReplyLimit`] that a reply has exceeded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Overflow {
+pub enum ExceededLimit {
     Length,
     Memory,
 }
@@ -60,7 +60,7 @@ pub struct Reply<'b> {
     pub resp: Resp,
     pub limit: ReplyLimit,
     /// Set once the reply exceeds its limit. The reply is then incomplete and must not be sent.
-    pub overflow: Option<Overflow>,
+    pub overflow: Option<ExceededLimit>,
 }
 
 impl<'b> Reply<'b> {
@@ -109,9 +109,9 @@ impl<'b> Reply<'b> {
 
     /// Grows the buffer to a capacity of at least `wanted`, to hold `len` bytes.
     #[cold]
-    fn grow(&mut self, len: usize, wanted: usize) -> Result<(), Overflow> {
+    fn grow(&mut self, len: usize, wanted: usize) -> Result<(), ExceededLimit> {
         if len > self.limit.bytes_max {
-            return Err(Overflow::Length);
+            return Err(ExceededLimit::Length);
         }
         let old = self.out.capacity();
         // Require headroom proportional to the reply's size, so that a huge reply cannot take all remaining memory.
@@ -120,7 +120,7 @@ impl<'b> Reply<'b> {
         };
         let most = self.limit.bytes_max.saturating_add(wanted - len);
         let new = [2 * old, old + old / 8].map(|new| new.clamp(wanted, most)).into_iter().find(fits);
-        self.out.reserve_exact(new.ok_or(Overflow::Memory)? - self.out.len());
+        self.out.reserve_exact(new.ok_or(ExceededLimit::Memory)? - self.out.len());
         Ok(())
     }
 

@@ -4,7 +4,7 @@
 //! Arguments stay in the query buffer: the parser returns their ranges, relative to the first byte of the command. The
 //! caller removes the command from the buffer after running it.
 
-use crate::args::{ArgVec, Range};
+use crate::args::{ArgVec, ArgRange};
 use crate::error::ReplyError;
 use crate::number::parse_i64;
 
@@ -49,7 +49,7 @@ pub struct RequestParser {
     /// The length of the current argument, if its header is parsed.
     bulk: Option<usize>,
     /// The ranges of the parsed arguments, relative to the first byte of the command.
-    pub ranges: Vec<Range>,
+    pub ranges: Vec<ArgRange>,
 }
 
 impl RequestParser {
@@ -224,7 +224,7 @@ impl RequestParser {
 }
 
 #[inline]
-fn range(start: usize, len: usize) -> Result<Range, ReplyError> {
+fn range(start: usize, len: usize) -> Result<ArgRange, ReplyError> {
     match (u32::try_from(start), u32::try_from(start + len)) {
         (Ok(start), Ok(end)) => Ok((start, end)),
         _ => Err(protocol_error("command of more than 4 GB")),

@@ -2,7 +2,7 @@
 
 /// What a restarted node is waiting for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RestartWait {
+pub enum RestartWaitReason {
     Sentinels,
     /// In a Sentinel deployment, the node's replicas, because one of them may have been promoted.
     Successor,
@@ -16,9 +16,9 @@ pub enum RestartWait {
     DuplicateId,
 }
 
-use RestartWait::*;
+use RestartWaitReason::*;
 
-const WAITS: [(RestartWait, &str, &str); 7] = [
+const WAITS: [(RestartWaitReason, &str, &str); 7] = [
     (Sentinels, "sentinels", "waits for the Sentinels to confirm that it is still the master"),
     (Successor, "successor", "waits for its replicas, because one of them may have replaced it"),
     (Replicas, "replicas", "may have lost writes in a restart, and waits for its replicas"),
@@ -36,13 +36,13 @@ const WAITS: [(RestartWait, &str, &str); 7] = [
     (DuplicateId, "duplicate-id", "was started with a copy of the nodes.conf of a running node"),
 ];
 
-impl RestartWait {
-    /// The INFO field that reports the [name](RestartWait::name).
+impl RestartWaitReason {
+    /// The INFO field that reports the [name](RestartWaitReason::name).
     pub const FIELD: &str = "restart_wait";
     /// How long a write waits before it fails with an error that names the cause.
     pub const TIMEOUT_MS: i64 = 5000;
 
-    pub fn parse(name: &str) -> Option<RestartWait> {
+    pub fn parse(name: &str) -> Option<RestartWaitReason> {
         WAITS.iter().find(|(_, other, _)| *other == name).map(|(wait, ..)| *wait)
     }
 
@@ -62,6 +62,6 @@ mod tests {
 
     #[test]
     fn each_wait_has_its_row() {
-        assert!(WAITS.iter().all(|(wait, ..)| RestartWait::parse(wait.name()) == Some(*wait)));
+        assert!(WAITS.iter().all(|(wait, ..)| RestartWaitReason::parse(wait.name()) == Some(*wait)));
     }
 }

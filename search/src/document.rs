@@ -15,7 +15,7 @@ const GROWTH_PER_BYTE: usize = 24;
 
 /// The value of a key.
 #[derive(Clone, Copy)]
-pub enum Source<'a> {
+pub enum SourceValue<'a> {
     /// A hash. Fields that have expired by `now_ms` are treated as missing.
     Hash {
         hash: &'a HashValue,
@@ -53,10 +53,10 @@ enum ExtractedValues {
 impl Document {
     /// Extracts the values to index. For a hash, shares or copies the fields that `definition` uses. For JSON, shares
     /// the whole document.
-    pub fn extract(definition: &Definition, source: Source<'_>) -> Document {
+    pub fn extract(definition: &Definition, source: SourceValue<'_>) -> Document {
         let mut growth_bytes = GROWTH_PER_FIELD * (1 + definition.fields.len());
         let content = match source {
-            Source::Hash { hash, now_ms } => {
+            SourceValue::Hash { hash, now_ms } => {
                 let value_of = |field: &Field| {
                     let Some(value) = hash.live(now_ms).share(&field.location.identifier) else {
                         return RawValue::Missing;
@@ -74,7 +74,7 @@ impl Document {
                 growth_bytes += inputs.iter().flatten().map(|value| value.len()).sum::<usize>();
                 ExtractedValues::Fields(values, inputs)
             }
-            Source::Json(root) => {
+            SourceValue::Json(root) => {
                 growth_bytes += GROWTH_PER_BYTE * root.memory_bytes();
                 ExtractedValues::Json(root.clone())
             }

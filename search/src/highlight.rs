@@ -4,7 +4,7 @@ use crate::arguments::{Args, Cursor};
 use crate::deadline::Deadline;
 use crate::definition::Definition;
 use crate::error::Error;
-use crate::query::{Node, Pattern, TextFields};
+use crate::query::{Node, Pattern, TextFieldMask};
 use crate::words::{self, Language, MIN_STEMMED_BYTES, StopWords, is_word_byte};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,14 +17,14 @@ const FRAGMENT_GAP: usize = 8;
 
 #[derive(Clone, Debug)]
 pub(crate) struct HighlightOptions {
-    highlighted: TextFields,
+    highlighted: TextFieldMask,
     tags: [Vec<u8>; 2],
-    summarized: TextFields,
+    summarized: TextFieldMask,
     fragments: usize,
     context_words: usize,
     separator: Vec<u8>,
     stop_words: StopWords,
-    stemmed: TextFields,
+    stemmed: TextFieldMask,
 }
 
 /// The query terms to highlight, each with an ID for the clause that it came from. Negated terms are excluded.
@@ -34,7 +34,7 @@ pub(crate) struct QueryTerms<'a> {
     words: BTreeMap<&'a [u8], usize>,
     stems: BTreeMap<&'a [u8], usize>,
     sounds: BTreeMap<&'a [u8], usize>,
-    phonetic: TextFields,
+    phonetic: TextFieldMask,
     patterns: Vec<(&'a Pattern, usize)>,
     clauses: usize,
 }
@@ -92,14 +92,14 @@ impl<'a> QueryTerms<'a> {
     }
 }
 
-fn parse_fields(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<TextFields, Error> {
+fn parse_fields(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<TextFieldMask, Error> {
     if definition.has_option("NOHL") || definition.has_option("NOOFFSETS") {
         return Err(Error::NoHighlighting);
     }
     let names: Args<'_> = if cursor.flag("FIELDS") { cursor.list("FIELDS")? } else { &[] };
     match names.iter().find(|name| definition.field(name).is_none()) {
         Some(name) => Err(Error::UnknownProperty(name.into())),
-        None => Ok(definition.text_fields_named(names).unwrap_or(TextFields::MAX)),
+        None => Ok(definition.text_fields_named(names).unwrap_or(TextFieldMask::MAX)),
     }
 }
 
@@ -151,7 +151,7 @@ impl HighlightOptions {
     /// Highlights and summarizes a field's text in place.
     pub(crate) fn apply(
         &self,
-        field: TextFields,
+        field: TextFieldMask,
         text: &mut Vec<u8>,
         query_terms: &QueryTerms<'_>,
         deadline: &Deadline<'_>,
@@ -185,7 +185,7 @@ impl HighlightOptions {
 
     fn find(
         &self,
-        field: TextFields,
+        field: TextFieldMask,
         text: &[u8],
         query_terms: &QueryTerms<'_>,
         deadline: &Deadline<'_>,

@@ -57,8 +57,8 @@ impl Hit {
         *self.distances.get(similarity)?
     }
 
-    pub(crate) fn rank(&self) -> Rank<'_> {
-        Rank {
+    pub(crate) fn rank(&self) -> RankKey<'_> {
+        RankKey {
             sort_value: self.sort_value.map(Vec::as_slice),
             score: self.score,
             distance: self.distance(0),
@@ -70,7 +70,7 @@ impl Hit {
 
 /// The values that determine a hit's rank, both within an index and when merging shard results.
 #[derive(Clone, Copy)]
-pub(crate) struct Rank<'a> {
+pub(crate) struct RankKey<'a> {
     pub sort_value: SortValue<&'a [u8]>,
     pub score: f64,
     /// The distance for the query's first vector clause.
@@ -90,8 +90,8 @@ pub(crate) enum Order {
 
 impl Order {
     /// Compares two hits, defining a total order. On a tie, the older document comes first, or last for `Descending`.
-    pub(crate) fn compare(self, a: &Rank<'_>, b: &Rank<'_>) -> Ordering {
-        let distance = |rank: &Rank<'_>| rank.distance.unwrap_or(f64::INFINITY);
+    pub(crate) fn compare(self, a: &RankKey<'_>, b: &RankKey<'_>) -> Ordering {
+        let distance = |rank: &RankKey<'_>| rank.distance.unwrap_or(f64::INFINITY);
         let by_age = || (a.sequence, a.key).cmp(&(b.sequence, b.key));
         let by_distance = || distance(a).total_cmp(&distance(b)).then_with(by_age);
         let by_value = match (self, a.sort_value, b.sort_value) {

@@ -2,14 +2,14 @@
 
 use crate::arguments::{Args, Cursor};
 use crate::deadline::Deadline;
-use crate::definition::{Definition, KeyType, Location};
-use crate::document::Source;
+use crate::definition::{Definition, KeyType, FieldPath};
+use crate::document::SourceValue;
 use crate::error::Error;
 use crate::highlight::{HighlightOptions, QueryTerms};
 use crate::hits::{Hit, Hits, Order};
 use crate::node_options::NodeOptions;
 use crate::options::{Options, ReturnField};
-use crate::query::{self, FieldSet, Query, TextFields};
+use crate::query::{self, FieldSet, Query, TextFieldMask};
 use crate::scoring::Scorer;
 use crate::words::Language;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ pub(crate) enum SortKey {
 pub(crate) struct ReplyFields {
     /// Each distance's name, and the index of its vector clause.
     pub distances: Vec<(Vec<u8>, usize)>,
-    stored: Vec<(Vec<u8>, Location)>,
+    stored: Vec<(Vec<u8>, FieldPath)>,
     /// Whether to also return all fields of a hash, or the whole JSON document.
     has_all: bool,
 }
@@ -45,7 +45,7 @@ pub struct Request {
     pub(crate) with_scores: bool,
     pub(crate) explains_score: bool,
     pub(crate) with_payloads: bool,
-    payload: Option<Location>,
+    payload: Option<FieldPath>,
     markup: Option<HighlightOptions>,
     pub(crate) language: Language,
     pub(crate) with_sort_keys: bool,
@@ -78,7 +78,7 @@ fn check_aliases(definition: &Definition, query: &Query) -> Result<(), Error> {
 
 impl ReplyFields {
     /// Maps each field name in the reply to the schema's TEXT fields that index its value.
-    fn text_fields<'a>(&'a self, definition: &'a Definition) -> BTreeMap<&'a Vec<u8>, TextFields> {
+    fn text_fields<'a>(&'a self, definition: &'a Definition) -> BTreeMap<&'a Vec<u8>, TextFieldMask> {
         let all = definition.fields.iter().map(|field| (&field.location.identifier, &field.location));
         let named =
             all.filter(|_| self.has_all).chain(self.stored.iter().map(|(name, location)| (name, location)));
@@ -108,7 +108,7 @@ impl ReplyFields {
                 content.stored.push((name.to_vec(), field.location.clone()));
             } else if definition.key_type() == KeyType::Hash || identifier.starts_with(b"$") {
                 // An invalid path yields no value, like a missing field.
-                let location = Location::parse(identifier, definition.key_type());
+                let location = FieldPath::parse(identifier, definition.key_type());
                 content.stored.extend(location.map(|location| (name.to_vec(), location)));
             }
         }
@@ -208,12 +208,12 @@ impl Request {
     }
 
     /// Copies the requested fields from the key's value into `hit`. Stops early if `is_timed_out` returns true.
-    pub fn load(&self, hit: &mut Hit, source: Source<'_>, is_timed_out: &dyn Fn() -> bool) {
-        let value_at = |location: &Location| match source {
-            Source::Hash { hash, now_ms } => {
+    pub fn load(&self, hit: &mut Hit, source: SourceValue<'_>, is_timed_out: &dyn Fn() -> bool) {
+        let value_at = |location: &FieldPath| match source {
+            SourceValue::Hash { hash, now_ms } => {
                 Some(Some(hash.live(now_ms).get(&location.identifier)?.to_vec()))
             }
-            Source::Json(document) => self.json_value(&location.select(document)),
+            SourceValue::Json(document) => self.json_value(&location.select(document)),
         };
         hit.payload = self.payload.as_ref().filter(|_| self.with_payloads).and_then(value_at).flatten();
         let Some(content) = &self.content else { return };
@@ -222,7 +222,7 @@ impl Request {
             stored.filter_map(|(name, location)| Some((name.clone(), value_at(location)?))).collect();
         match source {
             _ if !content.has_all || is_timed_out() => {}
-            Source::Hash { hash, now_ms } => {
+            SourceValue::Hash { hash, now_ms } => {
                 let is_taken = |name: &Vec<u8>| {
                     content.stored.iter().any(|(taken, _)| taken == name)
                         || self.payload.as_ref().is_some_and(|payload| payload.identifier == *name)
@@ -231,7 +231,7 @@ impl Request {
                 let all = hash.live(now_ms).iter().map(|(name, value)| (name.to_vec(), Some(value.to_vec())));
                 hit.fields.extend(all.filter(|(name, _)| !is_taken(name)));
             }
-            Source::Json(document) => {
+            SourceValue::Json(document) => {
                 hit.fields.extend(self.json_value(&[document.view()]).map(|text| (b"$".to_vec(), text)));
             }
         }

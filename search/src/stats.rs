@@ -76,57 +76,57 @@ impl Stats {
 }
 
 /// A value in the FT.INFO reply.
-enum Item<'a> {
+enum InfoValue<'a> {
     Text(&'a [u8]),
     Count(u64),
     Double(f64),
-    List(Vec<Item<'a>>),
-    Map(Vec<(&'static str, Item<'a>)>),
+    List(Vec<InfoValue<'a>>),
+    Map(Vec<(&'static str, InfoValue<'a>)>),
     /// A map with flags. RESP2 appends the flags to the pairs, and RESP3 lists them under a `flags` key.
-    Flagged(Vec<(&'static str, Item<'a>)>, Vec<&'static str>),
+    Flagged(Vec<(&'static str, InfoValue<'a>)>, Vec<&'static str>),
 }
 
-impl<'a> Item<'a> {
-    fn word(word: &'static str) -> Item<'a> {
-        Item::Text(word.as_bytes())
+impl<'a> InfoValue<'a> {
+    fn word(word: &'static str) -> InfoValue<'a> {
+        InfoValue::Text(word.as_bytes())
     }
 
-    fn texts(texts: impl IntoIterator<Item = &'a Vec<u8>>) -> Item<'a> {
-        Item::List(texts.into_iter().map(|text| Item::Text(text)).collect())
+    fn texts(texts: impl IntoIterator<Item = &'a Vec<u8>>) -> InfoValue<'a> {
+        InfoValue::List(texts.into_iter().map(|text| InfoValue::Text(text)).collect())
     }
 
-    fn megabytes(bytes: &[u64]) -> Item<'a> {
-        Item::Double(bytes.iter().map(|&bytes| bytes as f64 / f64::from(1 << 20)).sum())
+    fn megabytes(bytes: &[u64]) -> InfoValue<'a> {
+        InfoValue::Double(bytes.iter().map(|&bytes| bytes as f64 / f64::from(1 << 20)).sum())
     }
 
-    fn mean(sum: u64, count: u64) -> Item<'a> {
-        Item::Double(sum as f64 / count.max(1) as f64)
+    fn mean(sum: u64, count: u64) -> InfoValue<'a> {
+        InfoValue::Double(sum as f64 / count.max(1) as f64)
     }
 
-    fn zeros(names: &'static str) -> Item<'a> {
-        Item::Map(names.split(' ').map(|name| (name, Item::Count(0))).collect())
+    fn zeros(names: &'static str) -> InfoValue<'a> {
+        InfoValue::Map(names.split(' ').map(|name| (name, InfoValue::Count(0))).collect())
     }
 
     fn write(&self, reply: &mut Reply<'_>) {
-        let write_pairs = |pairs: &[(&str, Item<'_>)], reply: &mut Reply<'_>| {
+        let write_pairs = |pairs: &[(&str, InfoValue<'_>)], reply: &mut Reply<'_>| {
             for (name, item) in pairs {
                 reply.simple(name);
                 item.write(reply);
             }
         };
         match self {
-            Item::Text(text) => reply.bulk(text),
-            Item::Count(count) => reply.integer(i64::try_from(*count).unwrap_or(i64::MAX)),
-            Item::Double(number) => reply.double_text(&double_text(*number)),
-            Item::List(items) => {
+            InfoValue::Text(text) => reply.bulk(text),
+            InfoValue::Count(count) => reply.integer(i64::try_from(*count).unwrap_or(i64::MAX)),
+            InfoValue::Double(number) => reply.double_text(&double_text(*number)),
+            InfoValue::List(items) => {
                 reply.array(items.len());
                 items.iter().for_each(|item| item.write(reply));
             }
-            Item::Map(pairs) => {
+            InfoValue::Map(pairs) => {
                 reply.map(pairs.len());
                 write_pairs(pairs, reply);
             }
-            Item::Flagged(pairs, flags) => {
+            InfoValue::Flagged(pairs, flags) => {
                 if reply.resp == Resp::V3 {
                     reply.map(pairs.len() + 1);
                     write_pairs(pairs, reply);
@@ -149,100 +149,100 @@ pub fn info(definition: &Definition, stats: &Stats, percent_indexed: f64, out: &
     let (reason, key) =
         stats.last_failure.as_ref().map_or((&b"N/A"[..], &b"N/A"[..]), |(reason, key)| (reason, key));
     let mut pairs = vec![
-        ("index_name", Item::Text(definition.name())),
-        ("index_options", Item::List(definition.options.iter().map(|option| Item::word(option)).collect())),
+        ("index_name", InfoValue::Text(definition.name())),
+        ("index_options", InfoValue::List(definition.options.iter().map(|option| InfoValue::word(option)).collect())),
         ("index_definition", describe_keys(definition)),
-        ("attributes", Item::List(definition.fields.iter().map(describe_field).collect())),
-        ("num_docs", Item::Count(stats.documents)),
-        ("max_doc_id", Item::Count(stats.additions)),
-        ("num_terms", Item::Count(stats.words)),
-        ("num_records", Item::Count(stats.records)),
-        ("inverted_sz_mb", Item::megabytes(&[stats.inverted_bytes])),
-        ("vector_index_sz_mb", Item::megabytes(&[stats.vector_bytes])),
-        ("total_inverted_index_blocks", Item::Count(0)),
-        ("offset_vectors_sz_mb", Item::Double(0.0)),
-        ("doc_table_size_mb", Item::megabytes(&[stats.document_bytes])),
-        ("sortable_values_size_mb", Item::Double(0.0)),
-        ("key_table_size_mb", Item::Double(0.0)),
-        ("records_per_doc_avg", Item::mean(stats.records, stats.documents)),
-        ("bytes_per_record_avg", Item::mean(stats.inverted_bytes, stats.records)),
-        ("offsets_per_term_avg", Item::Double(0.0)),
-        ("offset_bits_per_record_avg", Item::Double(0.0)),
-        ("hash_indexing_failures", Item::Count(stats.failures)),
-        ("indexing", Item::Count((percent_indexed < 1.0).into())),
-        ("percent_indexed", Item::Double(percent_indexed)),
-        ("gc_stats", Item::zeros(GC_STATS)),
-        ("cursor_stats", Item::zeros("global_idle global_total index_capacity index_total")),
+        ("attributes", InfoValue::List(definition.fields.iter().map(describe_field).collect())),
+        ("num_docs", InfoValue::Count(stats.documents)),
+        ("max_doc_id", InfoValue::Count(stats.additions)),
+        ("num_terms", InfoValue::Count(stats.words)),
+        ("num_records", InfoValue::Count(stats.records)),
+        ("inverted_sz_mb", InfoValue::megabytes(&[stats.inverted_bytes])),
+        ("vector_index_sz_mb", InfoValue::megabytes(&[stats.vector_bytes])),
+        ("total_inverted_index_blocks", InfoValue::Count(0)),
+        ("offset_vectors_sz_mb", InfoValue::Double(0.0)),
+        ("doc_table_size_mb", InfoValue::megabytes(&[stats.document_bytes])),
+        ("sortable_values_size_mb", InfoValue::Double(0.0)),
+        ("key_table_size_mb", InfoValue::Double(0.0)),
+        ("records_per_doc_avg", InfoValue::mean(stats.records, stats.documents)),
+        ("bytes_per_record_avg", InfoValue::mean(stats.inverted_bytes, stats.records)),
+        ("offsets_per_term_avg", InfoValue::Double(0.0)),
+        ("offset_bits_per_record_avg", InfoValue::Double(0.0)),
+        ("hash_indexing_failures", InfoValue::Count(stats.failures)),
+        ("indexing", InfoValue::Count((percent_indexed < 1.0).into())),
+        ("percent_indexed", InfoValue::Double(percent_indexed)),
+        ("gc_stats", InfoValue::zeros(GC_STATS)),
+        ("cursor_stats", InfoValue::zeros("global_idle global_total index_capacity index_total")),
     ];
     if let StopWords::Custom(words) = &definition.stop_words {
-        pairs.push(("stopwords_list", Item::texts(words)));
+        pairs.push(("stopwords_list", InfoValue::texts(words)));
     }
     let all_bytes = [stats.inverted_bytes, stats.vector_bytes, stats.document_bytes];
-    pairs.push(("total_index_memory_sz_mb", Item::megabytes(&all_bytes)));
+    pairs.push(("total_index_memory_sz_mb", InfoValue::megabytes(&all_bytes)));
     let errors = vec![
-        ("indexing failures", Item::Count(stats.failures)),
-        ("last indexing error", Item::Text(reason)),
-        ("last indexing error key", Item::Text(key)),
-        ("background indexing status", Item::word("OK")),
+        ("indexing failures", InfoValue::Count(stats.failures)),
+        ("last indexing error", InfoValue::Text(reason)),
+        ("last indexing error key", InfoValue::Text(key)),
+        ("background indexing status", InfoValue::word("OK")),
     ];
-    pairs.push(("Index Errors", Item::Map(errors)));
-    pairs.extend(["number_of_uses", "cleaning"].map(|name| (name, Item::Count(0))));
+    pairs.push(("Index Errors", InfoValue::Map(errors)));
+    pairs.extend(["number_of_uses", "cleaning"].map(|name| (name, InfoValue::Count(0))));
     let others = ["tag_overhead_sz_mb", "text_overhead_sz_mb", "geoshapes_sz_mb", "total_indexing_time"];
-    pairs.extend(others.map(|name| (name, Item::Double(0.0))));
-    Item::Map(pairs).write(&mut reply_to(out, resp3));
+    pairs.extend(others.map(|name| (name, InfoValue::Double(0.0))));
+    InfoValue::Map(pairs).write(&mut reply_to(out, resp3));
 }
 
-fn describe_keys(definition: &Definition) -> Item<'_> {
+fn describe_keys(definition: &Definition) -> InfoValue<'_> {
     let prefixes = match definition.prefixes() {
-        [] => Item::List(vec![Item::word("")]),
-        prefixes => Item::texts(prefixes),
+        [] => InfoValue::List(vec![InfoValue::word("")]),
+        prefixes => InfoValue::texts(prefixes),
     };
     let rules = &definition.rules;
     let language = definition.language;
-    let input = |place: Option<usize>| Some(Item::Text(&rules.inputs[place?].name));
+    let input = |place: Option<usize>| Some(InfoValue::Text(&rules.inputs[place?].name));
     let pairs = [
-        ("key_type", Some(Item::word(if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" }))),
+        ("key_type", Some(InfoValue::word(if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" }))),
         ("prefixes", Some(prefixes)),
-        ("filter", rules.filter.as_deref().map(Item::Text)),
-        ("default_language", (language != Language::default()).then(|| Item::word(language.name()))),
+        ("filter", rules.filter.as_deref().map(InfoValue::Text)),
+        ("default_language", (language != Language::default()).then(|| InfoValue::word(language.name()))),
         ("language_field", input(rules.language)),
-        ("default_score", Some(Item::Double(definition.score))),
+        ("default_score", Some(InfoValue::Double(definition.score))),
         ("score_field", input(rules.score)),
         ("payload_field", input(rules.payload)),
-        ("indexes_all", Some(Item::word(if definition.indexes_all { "true" } else { "false" }))),
+        ("indexes_all", Some(InfoValue::word(if definition.indexes_all { "true" } else { "false" }))),
     ];
-    Item::Map(pairs.into_iter().filter_map(|(name, item)| Some((name, item?))).collect())
+    InfoValue::Map(pairs.into_iter().filter_map(|(name, item)| Some((name, item?))).collect())
 }
 
-fn describe_field(field: &Field) -> Item<'_> {
+fn describe_field(field: &Field) -> InfoValue<'_> {
     let mut pairs = vec![
-        ("identifier", Item::Text(&field.location.identifier)),
-        ("attribute", Item::Text(&field.name)),
-        ("type", Item::word(field.kind.name())),
+        ("identifier", InfoValue::Text(&field.location.identifier)),
+        ("attribute", InfoValue::Text(&field.name)),
+        ("type", InfoValue::word(field.kind.name())),
     ];
     match &field.kind {
-        FieldKind::Text { weight, .. } => pairs.push(("WEIGHT", Item::Double(*weight))),
-        FieldKind::Tag { separator, .. } => pairs.push(("SEPARATOR", Item::Text(separator.as_slice()))),
+        FieldKind::Text { weight, .. } => pairs.push(("WEIGHT", InfoValue::Double(*weight))),
+        FieldKind::Tag { separator, .. } => pairs.push(("SEPARATOR", InfoValue::Text(separator.as_slice()))),
         FieldKind::Numeric | FieldKind::Geo => {}
         FieldKind::Vector { space, hnsw } => {
             let graph = if field.vamana.is_some() { "SVS-VAMANA" } else { "HNSW" };
-            pairs.push(("algorithm", Item::word(if hnsw.is_some() { graph } else { "FLAT" })));
-            pairs.push(("data_type", Item::word(space.element.name())));
-            pairs.push(("dim", Item::Count(space.dimensions as u64)));
-            pairs.push(("distance_metric", Item::word(space.metric.name())));
+            pairs.push(("algorithm", InfoValue::word(if hnsw.is_some() { graph } else { "FLAT" })));
+            pairs.push(("data_type", InfoValue::word(space.element.name())));
+            pairs.push(("dim", InfoValue::Count(space.dimensions as u64)));
+            pairs.push(("distance_metric", InfoValue::word(space.metric.name())));
             if let Some((hnsw, vamana)) = hnsw.zip(field.vamana) {
-                pairs.push(("graph_max_degree", Item::Count(vamana.max_degree as u64)));
-                pairs.push(("construction_window_size", Item::Count(hnsw.ef_construction as u64)));
-                pairs.push(("compression", Item::word(vamana.compression)));
+                pairs.push(("graph_max_degree", InfoValue::Count(vamana.max_degree as u64)));
+                pairs.push(("construction_window_size", InfoValue::Count(hnsw.ef_construction as u64)));
+                pairs.push(("compression", InfoValue::word(vamana.compression)));
                 pairs.extend(
-                    vamana.reduced_dimensions.map(|count| ("reduced_dim", Item::Count(count as u64))),
+                    vamana.reduced_dimensions.map(|count| ("reduced_dim", InfoValue::Count(count as u64))),
                 );
                 pairs.extend(
-                    vamana.training_threshold.map(|count| ("training_threshold", Item::Count(count as u64))),
+                    vamana.training_threshold.map(|count| ("training_threshold", InfoValue::Count(count as u64))),
                 );
             } else if let Some(hnsw) = hnsw {
-                pairs.push(("M", Item::Count(hnsw.m as u64)));
-                pairs.push(("ef_construction", Item::Count(hnsw.ef_construction as u64)));
+                pairs.push(("M", InfoValue::Count(hnsw.m as u64)));
+                pairs.push(("ef_construction", InfoValue::Count(hnsw.ef_construction as u64)));
             }
         }
     }
@@ -256,5 +256,5 @@ fn describe_field(field: &Field) -> Item<'_> {
         ("INDEXEMPTY", field.indexes_empty),
         ("INDEXMISSING", field.indexes_missing),
     ];
-    Item::Flagged(pairs, flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect())
+    InfoValue::Flagged(pairs, flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect())
 }

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
-type Lookup = Box<dyn Fn(&[u8]) -> Vec<Vec<u8>> + Send + Sync>;
+type SynonymLookup = Box<dyn Fn(&[u8]) -> Vec<Vec<u8>> + Send + Sync>;
 
 #[derive(Clone, Default)]
-pub struct Synonyms(Arc<RwLock<Option<Lookup>>>);
+pub struct Synonyms(Arc<RwLock<Option<SynonymLookup>>>);
 
 impl Synonyms {
     /// Returns the other members of the synonym groups that contain the lowercase `word`.

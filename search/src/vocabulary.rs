@@ -4,9 +4,9 @@ use crate::arguments::{Args, Cursor, keyword};
 use crate::deadline::Deadline;
 use crate::definition::{Definition, Field, FieldKind};
 use crate::error::Error;
-use crate::index::{Index, Visibility};
+use crate::index::{Index, VisibilityFilter};
 use crate::options::Options;
-use crate::query::{self, Node, Pattern, TermSource, TextFields};
+use crate::query::{self, Node, Pattern, TermSource, TextFieldMask};
 use crate::reply::reply_to;
 use crate::wire::{Reader, Writer};
 use keyspace::types::number::double_text;
@@ -57,15 +57,15 @@ impl TermCounts {
     }
 }
 
-pub struct TagValues {
+pub struct TagValsRequest {
     field: usize,
 }
 
-impl TagValues {
+impl TagValsRequest {
     /// Parses the arguments after `FT.TAGVALS name`.
-    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<TagValues, Error> {
+    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<TagValsRequest, Error> {
         match definition.field(Cursor(args).value("the field")?) {
-            Some((field, Field { kind: FieldKind::Tag { .. }, .. })) => Ok(TagValues { field }),
+            Some((field, Field { kind: FieldKind::Tag { .. }, .. })) => Ok(TagValsRequest { field }),
             Some(_) => Err(Error::NoTagField),
             None => Err(Error::NoSuchField),
         }
@@ -74,7 +74,7 @@ impl TagValues {
     pub fn count(
         &self,
         index: &Index,
-        is_visible: Visibility<'_>,
+        is_visible: VisibilityFilter<'_>,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<TermCounts, Error> {
         let mut counts = TermCounts::default();
@@ -99,20 +99,20 @@ impl TagValues {
 }
 
 #[derive(Default)]
-pub struct SpellCheck {
+pub struct SpellCheckRequest {
     /// The query's distinct words, each with the fields to search and a fuzzy pattern that matches its possible
     /// corrections.
-    words: Vec<(Vec<u8>, TextFields, Pattern)>,
+    words: Vec<(Vec<u8>, TextFieldMask, Pattern)>,
     /// The dictionaries named by TERMS INCLUDE and TERMS EXCLUDE.
     pub included: BTreeSet<Vec<u8>>,
     pub excluded: BTreeSet<Vec<u8>>,
 }
 
-impl SpellCheck {
+impl SpellCheckRequest {
     /// Parses the arguments after `FT.SPELLCHECK name`.
-    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<SpellCheck, Error> {
+    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<SpellCheckRequest, Error> {
         let mut cursor = Cursor(args);
-        let mut check = SpellCheck::default();
+        let mut check = SpellCheckRequest::default();
         let mut edits = 1;
         let text = cursor.value("the query")?;
         let mut options = vec![&b"VERBATIM"[..]];
@@ -150,7 +150,7 @@ impl SpellCheck {
     pub fn count(
         &self,
         index: &Index,
-        is_visible: Visibility<'_>,
+        is_visible: VisibilityFilter<'_>,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<TermCounts, Error> {
         let deadline = &Deadline::new(is_timed_out);
@@ -161,7 +161,7 @@ impl SpellCheck {
         }
         for (number, (word, fields, corrections)) in (0..).zip(&self.words) {
             let exact = Pattern::Exact(word.clone());
-            for (fields, pattern, most) in [(TextFields::MAX, &exact, 1), (*fields, corrections, u64::MAX)] {
+            for (fields, pattern, most) in [(TextFieldMask::MAX, &exact, 1), (*fields, corrections, u64::MAX)] {
                 if !counts.terms.contains_key(&(number, word.clone())) {
                     let add = &mut |term: &[u8], documents| counts.add((number, term.to_vec()), documents);
                     index.for_each_term(

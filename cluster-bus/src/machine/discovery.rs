@@ -26,12 +26,12 @@ const ANSWER_VALID_MS: i64 = 60_000;
 const PROBES_MAX: usize = 2048;
 
 #[derive(Default)]
-pub(crate) struct Discovery {
+pub(crate) struct AddressDiscovery {
     last_search_ms: i64,
-    probes: Vec<Probe>,
+    probes: Vec<AddressProbe>,
 }
 
-struct Probe {
+struct AddressProbe {
     address: (NodeIp, u16),
     link: LinkId,
     started_ms: i64,
@@ -51,7 +51,7 @@ impl Machine {
     /// Expires old probes, and periodically resolves the names of the seeds and the missing nodes.
     pub(super) fn search_missing_nodes(&mut self, cx: &mut Cx<'_>) {
         let now_ms = cx.now_ms;
-        let is_over = |probe: &mut Probe| {
+        let is_over = |probe: &mut AddressProbe| {
             now_ms - probe.started_ms
                 > if probe.answered_by.is_some() { ANSWER_VALID_MS } else { PROBE_TIMEOUT_MS }
         };
@@ -90,7 +90,7 @@ impl Machine {
                 && (node.address.ip, node.address.bus_port) == address
                 && (is_reached(idx) || is_connecting)
         };
-        let settles_it = |probe: &Probe| match probe.answered_by {
+        let settles_it = |probe: &AddressProbe| match probe.answered_by {
             Some(id) => self.nodes.find(&id).is_some_and(is_reached),
             None => self.links.get(probe.link).is_some(),
         };
@@ -102,7 +102,7 @@ impl Machine {
         self.discovery.probes.retain(|probe| probe.address != address);
         if self.discovery.probes.len() < PROBES_MAX {
             let link = self.links.open_outgoing(None, ip, cx.now_ms);
-            self.discovery.probes.push(Probe { address, link, started_ms: cx.now_ms, answered_by: None });
+            self.discovery.probes.push(AddressProbe { address, link, started_ms: cx.now_ms, answered_by: None });
             cx.out.push(Action::Connect { link, ip, bus_port });
         }
     }

@@ -15,7 +15,7 @@
 use super::discovery::MISSING_AFTER_MS;
 use super::node::NodeIdx;
 use super::{Cx, LinkId, LogLevel, Machine, log};
-use crate::wire::{Header, Heartbeat, ShortMessage};
+use crate::wire::{Header, HeartbeatKind, ShortMessage};
 
 /// The original process must reply within this time or a quarter of the node timeout, whichever is shorter.
 const ANSWER_MAX_MS: i64 = 2000;
@@ -78,7 +78,7 @@ impl Machine {
         if self.challenges.len() == CHALLENGES_MAX {
             self.challenges.remove(0);
         }
-        self.ping_again(cx, link, idx, Heartbeat::Ping);
+        self.ping_again(cx, link, idx, HeartbeatKind::Ping);
         let pongs = self.links.get(link).map_or(0, |link| link.pongs_after_replies());
         self.challenges.push(DuplicateIdCheck { run, link, pongs, sent_ms: cx.now_ms, is_logged: false });
         self.challenges.len() - 1

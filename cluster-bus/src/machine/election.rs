@@ -18,7 +18,7 @@
 use super::node::{Node, NodeIdx};
 use super::reelection::ReelectionReason;
 use super::send::PongRecipients;
-use super::{Cx, DatasetOrigin, Machine, MasterLink, notice};
+use super::{Cx, DatasetOrigin, Machine, MasterLinkState, notice};
 use crate::flags::NodeFlags;
 use crate::id::Epoch;
 use crate::wire::Header;
@@ -89,7 +89,7 @@ enum Phase {
     Scheduled,
     Asking {
         /// One entry per epoch in which votes were requested. A late vote still counts toward its own epoch.
-        attempts: Vec<Attempt>,
+        attempts: Vec<EpochVotes>,
         /// When to request votes again. Set when there is a sign that the voters have refused.
         retry_ms: Option<i64>,
         /// When an in-sync member or a master requests votes again even without a sign of refusal. Earlier votes that
@@ -100,7 +100,7 @@ enum Phase {
 }
 
 /// The votes received in one epoch.
-struct Attempt {
+struct EpochVotes {
     epoch: Epoch,
     voters: Vec<NodeIdx>,
 }
@@ -115,11 +115,11 @@ impl Election {
         self.cause
     }
 
-    fn attempts(&self) -> &[Attempt] {
+    fn attempts(&self) -> &[EpochVotes] {
         if let Phase::Asking { attempts, .. } = &self.phase { attempts } else { &[] }
     }
 
-    fn attempts_mut(&mut self) -> &mut [Attempt] {
+    fn attempts_mut(&mut self) -> &mut [EpochVotes] {
         if let Phase::Asking { attempts, .. } = &mut self.phase { attempts } else { &mut [] }
     }
 
@@ -140,7 +140,7 @@ impl Election {
             Phase::Asking { attempts, .. } => attempts,
             Phase::Scheduled | Phase::Expired => Vec::new(),
         };
-        attempts.push(Attempt { epoch, voters: Vec::new() });
+        attempts.push(EpochVotes { epoch, voters: Vec::new() });
         self.phase = Phase::Asking { attempts, retry_ms: None, repeat_ms };
     }
 
@@ -213,7 +213,7 @@ impl Machine {
         let age_ms = cx.now_ms - self.election.starts_ms;
         let quorum = self.votes_needed();
         let is_won =
-            |attempt: &&Attempt| self.count_backed(&attempt.voters, |peer| &peer.vote_backing) >= quorum;
+            |attempt: &&EpochVotes| self.count_backed(&attempt.voters, |peer| &peer.vote_backing) >= quorum;
         let won = self.election.attempts().iter().rfind(is_won).map(|attempt| attempt.epoch);
         if won.is_none()
             && self.election.attempts().last().is_some_and(|attempt| attempt.voters.len() >= quorum)
@@ -339,18 +339,18 @@ impl Machine {
         }
         let timeout_ms = self.config.node_timeout_ms;
         let age_ms = match (self.replication.master_link, self.replication.provenance) {
-            (MasterLink::Up { last_interaction_ms: at_ms } | MasterLink::Down { since_ms: at_ms }, _)
-            | (MasterLink::Never, DatasetOrigin::Replica { until_ms: at_ms }) => now_ms - at_ms,
+            (MasterLinkState::Up { last_interaction_ms: at_ms } | MasterLinkState::Down { since_ms: at_ms }, _)
+            | (MasterLinkState::Never, DatasetOrigin::Replica { until_ms: at_ms }) => now_ms - at_ms,
             // This node is a former master that never synced with its successor. It is eligible if the successor failed
             // within 1.5 node timeouts. Redis can take that long to detect a failure, so under Redis this node would
             // still be the master.
-            (MasterLink::Never, DatasetOrigin::Master { until_ms }) => {
+            (MasterLinkState::Never, DatasetOrigin::Master { until_ms }) => {
                 let served_ms = self.nodes[master].reported_alive_ms.unwrap_or(now_ms) - until_ms;
                 return served_ms
                     <= timeout_ms.saturating_add(timeout_ms / 2).saturating_add(TIMES_DIFFER_MS);
             }
-            (MasterLink::Never, DatasetOrigin::Restored) => return true,
-            (MasterLink::Never, DatasetOrigin::Copy | DatasetOrigin::Foreign) => return false,
+            (MasterLinkState::Never, DatasetOrigin::Restored) => return true,
+            (MasterLinkState::Never, DatasetOrigin::Copy | DatasetOrigin::Foreign) => return false,
         };
         // A loading master accepts no writes, so that time does not make the data older.
         let node = &self.nodes[master];
@@ -552,7 +552,7 @@ impl Machine {
         let Some(old) = self.me().master.filter(|_| self.me().is_replica()) else { return };
         let took_ms = self.failover_began_ms(old).map_or(0, |began_ms| (cx.now_ms - began_ms).max(0));
         let took_ms = took_ms.max(self.master_silent_ms().unwrap_or(0));
-        self.stats.failovers.add(super::Failover { took_ms, ended_unix_ms: cx.now_ms });
+        self.stats.failovers.add(super::FailoverTiming { took_ms, ended_unix_ms: cx.now_ms });
         self.note_promotion(cx, old);
         self.become_master(cx);
         self.move_slots(old, self.me);

@@ -94,7 +94,7 @@ pub struct ReplicationStatus {
     pub repl_offset: u64,
     /// On a master: the offset up to which writes may have been acknowledged to clients.
     pub acknowledged_offset: u64,
-    pub master_link: MasterLink,
+    pub master_link: MasterLinkState,
     /// On a master: the number of replicas that are connected.
     pub connected_replicas: usize,
     /// The server is still loading its files at startup.
@@ -134,7 +134,7 @@ pub enum DatasetOrigin {
     #[default]
     Foreign,
     /// The dataset came from the shard's current master or an earlier one. Its age is known only from the
-    /// [`MasterLink`].
+    /// [`MasterLinkState`].
     Copy,
     /// An operator has declared the dataset authoritative.
     Restored,
@@ -146,7 +146,7 @@ pub enum DatasetOrigin {
 
 /// The state of a replica's replication link to its master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum MasterLink {
+pub enum MasterLinkState {
     /// This node has never synchronized with its current master, or is a master itself.
     #[default]
     Never,

@@ -3,7 +3,7 @@
 use super::node::NodeIdx;
 use super::{Cx, LogLevel, Machine, log, notice};
 use crate::flags::NodeFlags;
-use crate::wire::Heartbeat;
+use crate::wire::HeartbeatKind;
 
 /// A failure report is valid for this many node timeouts.
 const REPORT_VALIDITY: i64 = 2;
@@ -171,7 +171,7 @@ impl Machine {
                 continue;
             }
             if let Some(link) = self.link_to(idx) {
-                self.send_heartbeat(cx, link, Heartbeat::Pong);
+                self.send_heartbeat(cx, link, HeartbeatKind::Pong);
             }
         }
     }

@@ -8,7 +8,7 @@ use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine};
 use crate::for_clients::ClientFacingInfo;
 use crate::id::NodeIp;
-use crate::wire::{Extension, Header, Heartbeat};
+use crate::wire::{Extension, Header, HeartbeatKind};
 
 impl Machine {
     /// Records which extensions a link's peer supports.
@@ -18,7 +18,7 @@ impl Machine {
         // Send the extensions right away. The first ping on this link omitted them, which made the peer clear its
         // stored values.
         if !was_known && !link.is_incoming() && !self.extensions_for_clients(link).is_empty() {
-            self.send_heartbeat(cx, link, Heartbeat::Pong);
+            self.send_heartbeat(cx, link, HeartbeatKind::Pong);
         }
     }
 

@@ -8,7 +8,7 @@
 
 use super::node::NodeIdx;
 use super::{Cx, Machine, notice};
-use crate::wire::{Direction, Extension, Heartbeat};
+use crate::wire::{MigrationDirection, Extension, HeartbeatKind};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use std::collections::BTreeSet;
@@ -77,7 +77,7 @@ impl Machine {
         }
         for owner in BTreeSet::from_iter(foreign.iter().filter_map(|slot| self.slots.owner(*slot))) {
             if let Some(link) = self.link_to(owner) {
-                self.ping_again(cx, link, owner, Heartbeat::Ping);
+                self.ping_again(cx, link, owner, HeartbeatKind::Ping);
             }
         }
         foreign
@@ -91,7 +91,7 @@ impl Machine {
         }
         let mut migrating = SlotSet::default();
         for extension in extensions {
-            if let Extension::OpenSlots { direction: Direction::Migrating, slots, .. } = extension {
+            if let Extension::OpenSlots { direction: MigrationDirection::Migrating, slots, .. } = extension {
                 migrating.extend(slots.iter().copied());
             }
         }

@@ -4,7 +4,7 @@ use super::node::{Node, NodeIdx};
 use super::{Cx, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
 use crate::id::{Address, ShardId};
-use crate::wire::Gossip;
+use crate::wire::GossipEntry;
 
 /// The minimum number of entries per heartbeat, if the cluster has enough nodes.
 const MIN_ENTRIES: usize = 3;
@@ -15,7 +15,7 @@ const CLOCK_TOLERANCE_MS: i64 = 500;
 impl Machine {
     /// Returns entries for a random tenth of the nodes, plus all PFAIL nodes. A tenth is enough for a majority of the
     /// masters to learn of a failure within twice the node timeout.
-    pub(super) fn pick_gossip(&mut self, cx: &mut Cx<'_>) -> Vec<Gossip> {
+    pub(super) fn pick_gossip(&mut self, cx: &mut Cx<'_>) -> Vec<GossipEntry> {
         self.heartbeats_sent += 1;
         let serial = self.heartbeats_sent;
         // Do not count this node or the receiver.
@@ -46,12 +46,12 @@ impl Machine {
         entries
     }
 
-    fn gossip_about(&self, node: &Node) -> Gossip {
+    fn gossip_about(&self, node: &Node) -> GossipEntry {
         let (port, second_port) = self.ports_for_wire(node.address.tcp_port, node.address.tls_port);
         // If the node has been unreachable since before this process started, report the saved time at which contact
         // was lost. A former master uses that time to work out how long its successor served.
         let missed_ms = node.missed_before_ms.filter(|_| !node.seen_alive);
-        Gossip {
+        GossipEntry {
             node: node.id,
             ping_sent_s: (missed_ms.unwrap_or(node.ping_sent_ms) / 1000) as u32,
             pong_received_s: (missed_ms.unwrap_or(node.pong_received_ms) / 1000) as u32,
@@ -64,7 +64,7 @@ impl Machine {
     }
 
     /// Processes the gossip entries received from a known node.
-    pub(super) fn process_gossip(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, entries: &[Gossip]) {
+    pub(super) fn process_gossip(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, entries: &[GossipEntry]) {
         for entry in entries {
             match self.nodes.find(&entry.node) {
                 Some(idx) => self.process_gossip_about_known_node(cx, sender, idx, entry),
@@ -78,7 +78,7 @@ impl Machine {
         cx: &mut Cx<'_>,
         sender: NodeIdx,
         idx: NodeIdx,
-        entry: &Gossip,
+        entry: &GossipEntry,
     ) {
         let failing = entry.flags.any(NodeFlags::FAILING);
         if self.reports_failures(sender) && idx != self.me {
@@ -106,7 +106,7 @@ impl Machine {
     }
 
     /// Adopts a newer pong time from a gossip entry, which saves this node a ping.
-    fn use_gossiped_pong_time(&mut self, cx: &Cx<'_>, idx: NodeIdx, entry: &Gossip) {
+    fn use_gossiped_pong_time(&mut self, cx: &Cx<'_>, idx: NodeIdx, entry: &GossipEntry) {
         let pong_ms = i64::from(entry.pong_received_s) * 1000;
         let believable = pong_ms <= cx.now_ms + CLOCK_TOLERANCE_MS;
         if believable
@@ -120,7 +120,7 @@ impl Machine {
 
     /// Adds an unknown node with the ID from the gossip. There is no handshake: the address may now belong to a node
     /// of another cluster, and a handshake would join the two clusters.
-    fn process_gossip_about_unknown_node(&mut self, cx: &mut Cx<'_>, entry: &Gossip) {
+    fn process_gossip_about_unknown_node(&mut self, cx: &mut Cx<'_>, entry: &GossipEntry) {
         let address = self.gossiped_address(entry);
         if entry.flags.any(NodeFlags::NOADDR.with(NodeFlags::HANDSHAKE))
             || address.ip.is_empty()
@@ -145,7 +145,7 @@ impl Machine {
         self.todo.routing = true;
     }
 
-    fn gossiped_address(&self, entry: &Gossip) -> Address {
+    fn gossiped_address(&self, entry: &GossipEntry) -> Address {
         let (tcp_port, tls_port) = self.ports_from_wire(entry.port, entry.second_port);
         Address { ip: entry.ip, tcp_port, tls_port, bus_port: entry.bus_port }
     }

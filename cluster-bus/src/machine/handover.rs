@@ -10,7 +10,7 @@
 use super::election::EXCHANGE_DELAY_MS;
 use super::node::{Node, NodeIdx};
 use super::send::PongRecipients;
-use super::{Cx, LinkId, Machine, MasterLink, notice};
+use super::{Cx, LinkId, Machine, MasterLinkState, notice};
 use crate::flags::NodeFlags;
 use crate::wire::ShortMessage;
 
@@ -164,7 +164,7 @@ impl Machine {
 
     fn is_handover_due(&mut self, cx: &Cx<'_>) -> bool {
         self.handover.request.take_if(|(_, until_ms)| *until_ms < cx.now_ms);
-        matches!(self.replication.master_link, MasterLink::Up { .. })
+        matches!(self.replication.master_link, MasterLinkState::Up { .. })
             && self.handover.request.is_some_and(|(offset, _)| self.replication.repl_offset >= offset)
     }
 
@@ -174,7 +174,7 @@ impl Machine {
         // A replica that kept running has at least as much data as a restarted one, so only a restarted replica waits
         // for others to load.
         let awaits_rival =
-            self.replication.master_link == MasterLink::Never && self.rivals(master).any(Node::is_loading);
+            self.replication.master_link == MasterLinkState::Never && self.rivals(master).any(Node::is_loading);
         if !self.replication.master_lost_data || self.manual.is_active() || awaits_rival {
             self.handover.loss_noticed_ms = None;
             return false;

@@ -4,7 +4,7 @@ use super::node::{Node, NodeIdx, SupportedExtensions};
 use super::{Cx, LinkId, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
 use crate::id::{Address, NodeId, ShardId};
-use crate::wire::{Extension, Gossip, Header, Heartbeat};
+use crate::wire::{Extension, GossipEntry, Header, HeartbeatKind};
 use protocol::slot_set::bitmap_len;
 
 impl Machine {
@@ -15,21 +15,21 @@ impl Machine {
         link: LinkId,
         sender: Option<NodeIdx>,
         header: &Header<'_>,
-        kind: Heartbeat,
-        gossip: &[Gossip],
+        kind: HeartbeatKind,
+        gossip: &[GossipEntry],
         extensions: &[Extension<'_>],
     ) {
         self.update_supported_extensions(sender, extensions);
         self.note_valkey_extensions(cx, link, header);
-        if let Some(entry) = self.links.get_mut(link).filter(|_| kind == Heartbeat::Pong) {
+        if let Some(entry) = self.links.get_mut(link).filter(|_| kind == HeartbeatKind::Pong) {
             entry.note_pong();
         }
-        if kind != Heartbeat::Pong {
-            self.learn_own_ip(cx, link, kind == Heartbeat::Meet);
-            if sender.is_none() && kind == Heartbeat::Meet {
+        if kind != HeartbeatKind::Pong {
+            self.learn_own_ip(cx, link, kind == HeartbeatKind::Meet);
+            if sender.is_none() && kind == HeartbeatKind::Meet {
                 self.accept_meet(cx, link, header);
             }
-            self.send_heartbeat(cx, link, Heartbeat::Pong);
+            self.send_heartbeat(cx, link, HeartbeatKind::Pong);
         }
         if !link.is_incoming() && !self.check_peer(cx, link, sender, header, extensions) {
             return;
@@ -43,10 +43,10 @@ impl Machine {
             self.repeat_rescue(cx, sender);
         }
         self.learn_about_link(cx, link, header);
-        if kind != Heartbeat::Pong && !self.nodes[sender].in_handshake() {
+        if kind != HeartbeatKind::Pong && !self.nodes[sender].in_handshake() {
             self.update_address(cx, sender, link, header);
         }
-        if kind == Heartbeat::Pong && !link.is_incoming() {
+        if kind == HeartbeatKind::Pong && !link.is_incoming() {
             self.process_pong(cx, sender);
         }
         if self.is_from_before_election(sender, header) {
@@ -139,7 +139,7 @@ impl Machine {
                 self.update_supported_extensions(Some(idx), extensions);
                 self.learn_about_link(cx, link, header);
                 // Ping now to learn the node's slots and role. The next regular ping can be seconds away.
-                self.send_heartbeat(cx, link, Heartbeat::Ping);
+                self.send_heartbeat(cx, link, HeartbeatKind::Ping);
             }
             return false;
         }

@@ -7,7 +7,7 @@
 
 use super::node::NodeIdx;
 use super::{Action, Cx, LinkId, Machine};
-use crate::wire::{Header, Heartbeat};
+use crate::wire::{Header, HeartbeatKind};
 use std::ops::RangeInclusive;
 
 /// Idle links are used only if the number of masters is in this range. Failover needs at least three masters. With more
@@ -68,7 +68,7 @@ impl Machine {
                 self.close_link(cx, old);
             }
             self.nodes[idx].idle_link = Some(link);
-            self.send_heartbeat(cx, link, Heartbeat::Pong);
+            self.send_heartbeat(cx, link, HeartbeatKind::Pong);
         }
     }
 }

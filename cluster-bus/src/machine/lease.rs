@@ -30,7 +30,7 @@
 use super::node::{Node, NodeIdx};
 use super::{Cx, LinkId, Machine};
 use crate::flags::NodeFlags;
-use crate::wire::{Heartbeat, ShortMessage};
+use crate::wire::{HeartbeatKind, ShortMessage};
 use std::cmp::Reverse;
 
 /// The duration of a promise to a master flagged FAIL. It is short because a replica may request a vote at any moment.
@@ -210,7 +210,7 @@ impl Machine {
             // A lease request has no sender ID, and the voter may not have known this node at the last heartbeat. Send
             // a PONG first, so that the voter can associate the link with this node.
             if is_urgent && lease.supported_until_ms.is_none() && !link.is_incoming() {
-                self.send_heartbeat(cx, link, Heartbeat::Pong);
+                self.send_heartbeat(cx, link, HeartbeatKind::Pong);
             }
             let lease = &mut self.nodes[idx].lease;
             (lease.request_due_ms, lease.unanswered_ms) = (Some(due_ms), Some(unanswered_ms));

@@ -8,7 +8,7 @@ use super::node::NodeIdx;
 use super::{Action, Cx, LinkId, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
 use crate::id::NodeIp;
-use crate::wire::{Header, Heartbeat, MessageType};
+use crate::wire::{Header, HeartbeatKind, MessageType};
 use protocol::link::{CloseKind, EndpointsDigest, indicates_peer_exit};
 use std::collections::HashMap;
 
@@ -89,14 +89,14 @@ impl Link {
 
 /// All connections.
 #[derive(Default)]
-pub(crate) struct Links {
+pub(crate) struct LinkTable {
     by_id: HashMap<LinkId, Link>,
     outgoing_count: u64,
     /// The retired links, with the times at which to close them.
     retired: Vec<(LinkId, i64)>,
 }
 
-impl Links {
+impl LinkTable {
     pub(super) fn get(&self, link: LinkId) -> Option<&Link> {
         self.by_id.get(&link)
     }
@@ -229,8 +229,8 @@ impl Machine {
     pub(super) fn link_up(&mut self, cx: &mut Cx<'_>, link: LinkId, endpoints: EndpointsDigest) {
         let Some(entry) = self.links.get_mut(link) else { return };
         (entry.up, entry.endpoints) = (true, Some(endpoints));
-        let Some(idx) = entry.node else { return self.send_heartbeat(cx, link, Heartbeat::Ping) };
-        let kind = if self.nodes[idx].has(NodeFlags::MEET) { Heartbeat::Meet } else { Heartbeat::Ping };
+        let Some(idx) = entry.node else { return self.send_heartbeat(cx, link, HeartbeatKind::Ping) };
+        let kind = if self.nodes[idx].has(NodeFlags::MEET) { HeartbeatKind::Meet } else { HeartbeatKind::Ping };
         self.ping_again(cx, link, idx, kind);
     }
 
@@ -284,7 +284,7 @@ impl Machine {
     /// closed: the peer may have opened the replacement to reach a node that previously had this address. In that case,
     /// the peer is still using the retired link and must be forced to reconnect.
     pub(super) fn close_retired_links(&mut self, cx: &mut Cx<'_>) {
-        let Links { by_id, retired, .. } = &mut self.links;
+        let LinkTable { by_id, retired, .. } = &mut self.links;
         let nodes = &self.nodes;
         let lacks_inbound = |entry: &Link| entry.node.is_some_and(|idx| nodes[idx].inbound.is_none());
         let is_due = |(link, at_ms): &mut (LinkId, i64)| {

@@ -16,8 +16,8 @@
 use super::node::NodeIdx;
 use super::send::PongRecipients;
 use super::{Action, CommandError, Cx, LogLevel, Machine, log, notice};
-use crate::in_sync::SetStamp;
-use crate::wire::{Header, Heartbeat};
+use crate::in_sync::InSyncSetVersion;
+use crate::wire::{Header, HeartbeatKind};
 
 /// The options of CLUSTER FAILOVER.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct ManualFailover {
     /// On the replica: the offset that it must process before the election.
     master_offset: Option<u64>,
     /// On the replica: the version of the shard's in-sync set when `master_offset` arrived.
-    stamp: Option<SetStamp>,
+    stamp: Option<InSyncSetVersion>,
     /// On the replica: the election can start.
     can_start: bool,
 }
@@ -227,7 +227,7 @@ impl Machine {
     pub(super) fn ping_failover_replica(&mut self, cx: &mut Cx<'_>, replica: NodeIdx) {
         let link = self.link_to(replica).or(self.nodes[replica].inbound);
         if let Some(link) = link {
-            self.send_heartbeat(cx, link, Heartbeat::Ping);
+            self.send_heartbeat(cx, link, HeartbeatKind::Ping);
         }
     }
 

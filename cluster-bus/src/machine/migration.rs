@@ -1,7 +1,7 @@
 //! Replica migration: moves a spare replica to an orphaned master (one without working replicas).
 
 use super::node::{Node, NodeIdx};
-use super::{Cx, Machine, MasterLink, notice};
+use super::{Cx, Machine, MasterLinkState, notice};
 use crate::flags::NodeFlags;
 
 /// How long a master must be orphaned before a replica migrates to it. The delay gives replicas time to announce their
@@ -105,7 +105,7 @@ impl Machine {
     /// Whether the replication link is up, and the master has answered the last ping and is not flagged as failing.
     fn is_master_healthy(&self, master: NodeIdx) -> bool {
         let node = &self.nodes[master];
-        let is_connected = matches!(self.replication.master_link, MasterLink::Up { .. });
+        let is_connected = matches!(self.replication.master_link, MasterLinkState::Up { .. });
         is_connected && node.ping_sent_ms == 0 && !node.has(NodeFlags::FAILING)
     }
 }

@@ -69,21 +69,21 @@ mod vote;
 
 pub use config::Config;
 pub use error::{BumpOutcome, CommandError};
-pub use event::{Action, Cx, DatasetOrigin, Event, LinkId, LogLevel, MasterLink, ReplicationStatus};
+pub use event::{Action, Cx, DatasetOrigin, Event, LinkId, LogLevel, MasterLinkState, ReplicationStatus};
 pub use handover::HandoverProgress;
 pub use in_sync::{CommitRule, InSyncStatus, InSyncView};
 pub use manual::FailoverMode;
-pub use open_slots::{ReplicaKinds, SlotChange};
+pub use open_slots::{ReplicaSoftware, SlotChange};
 pub use protocol::Seed;
-pub use stats::{Failover, Failovers, Stats, Summary};
+pub use stats::{FailoverTiming, FailoverStats, Stats, ClusterSummary};
 pub use views::{LinkView, NodeView, ShardView, SlotRangeView};
 
 use crate::id::{Epoch, NodeId, NodeIp};
-use discovery::Discovery;
+use discovery::AddressDiscovery;
 use election::Election;
 use handover::Handover;
 use in_sync::InSyncState;
-use links::Links;
+use links::LinkTable;
 use manual::ManualFailover;
 use node::{Node, NodeIdx, NodeTable};
 use obligations::VoterObligations;
@@ -93,7 +93,7 @@ use process_end::SyncEvidence;
 use slot_table::SlotTable;
 use state::ClusterState;
 use std::collections::BTreeMap;
-use transfers::Transfers;
+use transfers::TransferTable;
 
 /// The state machine of one node on the cluster bus.
 pub struct Machine {
@@ -106,19 +106,19 @@ pub struct Machine {
     nodes: NodeTable,
     slots: SlotTable,
     lost: lost_slots::LostSlots,
-    links: Links,
+    links: LinkTable,
     current_epoch: Epoch,
     state: ClusterState,
     election: Election,
     obligations: VoterObligations,
     manual: ManualFailover,
     handover: Handover,
-    discovery: Discovery,
+    discovery: AddressDiscovery,
     challenges: Vec<duplicates::DuplicateIdCheck>,
     /// Another process is running with this node's ID, so the local process stays out of the cluster.
     is_duplicate: bool,
     master_open_slots: MasterOpenSlots,
-    transfers: Transfers,
+    transfers: TransferTable,
     announcements: PendingAnnouncements,
     sync: SyncEvidence,
     in_sync: InSyncState,

@@ -10,12 +10,12 @@ use super::node::NodeIdx;
 use super::send::PongRecipients;
 use super::{Cx, LinkId, Machine, notice};
 use crate::id::NodeId;
-use crate::wire::{Direction, Extension, Heartbeat};
+use crate::wire::{MigrationDirection, Extension, HeartbeatKind};
 use protocol::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The open slots of this replica's master, each with its direction and the node at the other end of the migration.
-pub(crate) type MasterOpenSlots = BTreeMap<Slot, (Direction, NodeId)>;
+pub(crate) type MasterOpenSlots = BTreeMap<Slot, (MigrationDirection, NodeId)>;
 
 /// A CLUSTER SETSLOT action. The arguments are unparsed node IDs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub enum SlotChange<'a> {
 
 /// Which server software a master's replicas run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReplicaKinds {
+pub enum ReplicaSoftware {
     /// All run Balas, and receive open slots over the bus.
     OnlyBalas,
     /// At least one runs Valkey, and any others run Balas. All can apply CLUSTER SETSLOT.
@@ -73,14 +73,14 @@ impl Machine {
     }
 
     /// Returns which servers this node's replicas run, and the number of replicas.
-    pub fn replica_kinds(&self) -> (ReplicaKinds, usize) {
+    pub fn replica_kinds(&self) -> (ReplicaSoftware, usize) {
         let replicas = self.me().replicas.iter().map(|idx| &self.nodes[*idx]);
         let kinds = if replicas.clone().all(|node| node.abilities.is_balas) {
-            ReplicaKinds::OnlyBalas
+            ReplicaSoftware::OnlyBalas
         } else if replicas.clone().all(|node| node.abilities.is_balas || node.abilities.is_valkey) {
-            ReplicaKinds::WithValkey
+            ReplicaSoftware::WithValkey
         } else {
-            ReplicaKinds::WithOthers
+            ReplicaSoftware::WithOthers
         };
         (kinds, replicas.len())
     }
@@ -105,13 +105,13 @@ impl Machine {
         if node.seen_alive && !node.abilities.is_balas {
             return Vec::new();
         }
-        let mut groups: BTreeMap<(Direction, NodeId), Vec<Slot>> = BTreeMap::new();
+        let mut groups: BTreeMap<(MigrationDirection, NodeId), Vec<Slot>> = BTreeMap::new();
         for (direction, slots) in
-            [(Direction::Migrating, &self.slots.migrating), (Direction::Importing, &self.slots.importing)]
+            [(MigrationDirection::Migrating, &self.slots.migrating), (MigrationDirection::Importing, &self.slots.importing)]
         {
             for (slot, other) in slots {
                 let other = &self.nodes[*other];
-                let is_target = direction == Direction::Migrating && other.shard == node.shard;
+                let is_target = direction == MigrationDirection::Migrating && other.shard == node.shard;
                 if is_follower || is_target && link.is_incoming() {
                     groups.entry((direction, other.id)).or_default().push(*slot);
                 }
@@ -127,7 +127,7 @@ impl Machine {
     pub(super) fn announce_open_slots(&mut self, cx: &mut Cx<'_>) {
         let links: Vec<LinkId> = self.balas_replicas().filter_map(|idx| self.answered_link_to(idx)).collect();
         for link in links {
-            self.send_heartbeat(cx, link, Heartbeat::Pong);
+            self.send_heartbeat(cx, link, HeartbeatKind::Pong);
         }
     }
 
@@ -154,13 +154,13 @@ impl Machine {
     /// restart would otherwise delete the imported keys as [stale](super::foreign_keys).
     pub(super) fn master_imports(&self) -> Vec<(Slot, NodeId)> {
         let imports =
-            self.master_open_slots.iter().filter(|(_, (direction, _))| *direction == Direction::Importing);
+            self.master_open_slots.iter().filter(|(_, (direction, _))| *direction == MigrationDirection::Importing);
         imports.map(|(slot, (_, source))| (*slot, *source)).collect()
     }
 
     pub(super) fn restore_master_imports(&mut self, imports: &[(Slot, NodeId)]) {
         self.master_open_slots
-            .extend(imports.iter().map(|(slot, source)| (*slot, (Direction::Importing, *source))));
+            .extend(imports.iter().map(|(slot, source)| (*slot, (MigrationDirection::Importing, *source))));
     }
 
     /// Applies a CLUSTER SETSLOT from the replication stream. Valkey replicates the command before applying it, so this
@@ -174,8 +174,8 @@ impl Machine {
         self.todo.save = true;
         let open = |direction, id| NodeId::parse(id).map(|id| (slot, (direction, id)));
         match change {
-            SlotChange::Migrating(id) => self.master_open_slots.extend(open(Direction::Migrating, id)),
-            SlotChange::Importing(id) => self.master_open_slots.extend(open(Direction::Importing, id)),
+            SlotChange::Migrating(id) => self.master_open_slots.extend(open(MigrationDirection::Migrating, id)),
+            SlotChange::Importing(id) => self.master_open_slots.extend(open(MigrationDirection::Importing, id)),
             SlotChange::Stable => {}
             SlotChange::Node(id) => {
                 if let Some(owner) = self.lookup(id).filter(|owner| self.nodes[*owner].is_master()) {
@@ -195,14 +195,14 @@ impl Machine {
     }
 
     /// Returns the open slots to report to clients, each with the node at the other end of its migration.
-    pub(super) fn shown_open_slots(&self, wanted: Direction) -> Vec<(Slot, NodeIdx)> {
+    pub(super) fn shown_open_slots(&self, wanted: MigrationDirection) -> Vec<(Slot, NodeIdx)> {
         if self.me().is_replica() && self.config.shows_open_slots_of_master {
             let open = self.master_open_slots.iter().filter(|(_, (direction, _))| *direction == wanted);
             let with_node =
                 open.filter_map(|(slot, (_, id))| Some((*slot, self.successor(self.nodes.find(id)?))));
             return with_node.collect();
         }
-        let own = if wanted == Direction::Migrating { &self.slots.migrating } else { &self.slots.importing };
+        let own = if wanted == MigrationDirection::Migrating { &self.slots.migrating } else { &self.slots.importing };
         own.iter().map(|(slot, other)| (*slot, *other)).collect()
     }
 
@@ -215,8 +215,8 @@ impl Machine {
             }
             let is_mine = self.slots.owner(slot) == Some(self.me);
             let (slots, verb, preposition) = match direction {
-                Direction::Migrating if is_mine => (&mut self.slots.migrating, "migrate", "to"),
-                Direction::Importing if !is_mine => (&mut self.slots.importing, "import", "from"),
+                MigrationDirection::Migrating if is_mine => (&mut self.slots.migrating, "migrate", "to"),
+                MigrationDirection::Importing if !is_mine => (&mut self.slots.importing, "import", "from"),
                 _ => continue,
             };
             slots.insert(slot, other);

@@ -10,8 +10,8 @@
 //! master's *lease* (their temporary promise not to replace it) to expire.
 
 use super::node::NodeIdx;
-use super::{Cx, LinkId, Machine, MasterLink, ReplicationStatus, notice};
-use crate::wire::{Heartbeat, ShortMessage};
+use super::{Cx, LinkId, Machine, MasterLinkState, ReplicationStatus, notice};
+use crate::wire::{HeartbeatKind, ShortMessage};
 use protocol::link::grace_period_ms;
 
 /// The time allowed for a close to reach both ends of a link, and for a process's last messages to arrive.
@@ -83,7 +83,7 @@ impl Machine {
         if let Some(link) = self.link_to(master).filter(lacks_them)
             && self.nodes[master].ping_sent_ms == 0
         {
-            self.send_heartbeat(cx, link, crate::wire::Heartbeat::Ping);
+            self.send_heartbeat(cx, link, crate::wire::HeartbeatKind::Ping);
         }
     }
 
@@ -133,7 +133,7 @@ impl Machine {
             // Short messages have no sender ID, and the replica may not have known this node at the last heartbeat.
             // Send a PONG first, so that the replica can associate the link with this node.
             if announced.is_none() && !link.is_incoming() {
-                self.send_heartbeat(cx, link, Heartbeat::Pong);
+                self.send_heartbeat(cx, link, HeartbeatKind::Pong);
             }
             if announced != Some(repl_offset) {
                 self.send_short(cx, link, ShortMessage::Offset { repl_offset });
@@ -151,8 +151,8 @@ impl Machine {
     /// Records when the replication link breaks. Requires: `facts` has not yet been stored in `self.replication`.
     pub(super) fn watch_replication_link(&mut self, cx: &Cx<'_>, facts: &ReplicationStatus) {
         match (self.replication.master_link, facts.master_link) {
-            (MasterLink::Up { .. }, MasterLink::Down { .. }) => self.sync.link_lost_ms = Some(cx.now_ms),
-            (_, MasterLink::Down { .. }) => {}
+            (MasterLinkState::Up { .. }, MasterLinkState::Down { .. }) => self.sync.link_lost_ms = Some(cx.now_ms),
+            (_, MasterLinkState::Down { .. }) => {}
             _ => self.sync.link_lost_ms = None,
         }
     }

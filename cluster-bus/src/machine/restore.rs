@@ -2,7 +2,7 @@
 
 use super::election::Election;
 use super::in_sync::SILENCE_MS;
-use super::links::Links;
+use super::links::LinkTable;
 use super::manual::ManualFailover;
 use super::node::{Node, NodeIdx, NodeTable};
 use super::obligations::{OpenVote, VoterObligations};
@@ -81,7 +81,7 @@ impl Machine {
             nodes,
             slots: SlotTable::default(),
             lost: Default::default(),
-            links: Links::default(),
+            links: LinkTable::default(),
             current_epoch: Epoch(0),
             state: ClusterState::default(),
             election: Election::default(),

@@ -5,7 +5,7 @@ use super::node::{NodeIdx, SupportedExtensions};
 use super::{Action, Cx, DatasetOrigin, LinkId, Machine};
 use crate::flags::NodeFlags;
 use crate::wire::{
-    BalasFields, Body, Extension, Header, Heartbeat, Message, MessageFlags, MessageType, ShortMessage,
+    BalasFields, Body, Extension, Header, HeartbeatKind, Message, MessageFlags, MessageType, ShortMessage,
 };
 use protocol::link::EndpointsDigest;
 use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
@@ -82,7 +82,7 @@ impl Machine {
     }
 
     /// Sends PING, PONG or MEET with gossip and extensions, if the link is established.
-    pub(super) fn send_heartbeat(&mut self, cx: &mut Cx<'_>, link: LinkId, kind: Heartbeat) {
+    pub(super) fn send_heartbeat(&mut self, cx: &mut Cx<'_>, link: LinkId, kind: HeartbeatKind) {
         self.send_heartbeat_with(cx, link, kind, Vec::new());
     }
 
@@ -90,7 +90,7 @@ impl Machine {
         &mut self,
         cx: &mut Cx<'_>,
         link: LinkId,
-        kind: Heartbeat,
+        kind: HeartbeatKind,
         more: Vec<Extension<'static>>,
     ) {
         let Some(entry) = self.links.get(link).filter(|entry| entry.up) else { return };
@@ -100,7 +100,7 @@ impl Machine {
         let peer = entry.node;
         let endpoints = peer.and(entry.endpoints);
         let is_idle = self.is_idle_link(link);
-        if let (Some(idx), Heartbeat::Ping, false) = (peer, kind, link.is_incoming() || is_idle) {
+        if let (Some(idx), HeartbeatKind::Ping, false) = (peer, kind, link.is_incoming() || is_idle) {
             self.nodes[idx].ping_sent_ms = cx.now_ms;
         }
         let gossip = self.pick_gossip(cx);
@@ -161,7 +161,7 @@ impl Machine {
                 continue;
             }
             if let Some(link) = self.link_to(idx) {
-                self.send_heartbeat(cx, link, Heartbeat::Pong);
+                self.send_heartbeat(cx, link, HeartbeatKind::Pong);
             }
         }
     }

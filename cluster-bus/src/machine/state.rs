@@ -5,7 +5,7 @@
 use super::node::{Node, NodeIdx};
 use super::{Cx, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 
 /// How long a master waits after startup before serving clients, because a replica may have replaced it.
 const WRITABLE_DELAY_MS: i64 = 2000;
@@ -24,7 +24,7 @@ pub(super) struct ClusterState {
     /// When this node finished loading after restarting as a master. Cleared once it serves with a lease.
     restarted_ms: Option<i64>,
     /// Why this node is not serving yet.
-    pub restart_wait: Option<RestartWait>,
+    pub restart_wait: Option<RestartWaitReason>,
     /// This process loaded an existing nodes.conf at startup.
     pub was_restored: bool,
     /// This node was a master with slots in nodes.conf, and has not served since.
@@ -74,15 +74,15 @@ impl Machine {
 
     /// Returns why this node is still not serving after startup. Returns `None` if it is serving, or if the wait is not
     /// yet unusually long.
-    fn restart_wait(&self, cx: &Cx<'_>) -> Option<RestartWait> {
+    fn restart_wait(&self, cx: &Cx<'_>) -> Option<RestartWaitReason> {
         let is_late = self.state.restarted_ms.is_some_and(|at_ms| cx.now_ms - at_ms >= EXPLAIN_AFTER_MS);
         match () {
-            () if self.is_duplicate => Some(RestartWait::DuplicateId),
+            () if self.is_duplicate => Some(RestartWaitReason::DuplicateId),
             () if !is_late || self.state.ok || !self.me().is_master() => None,
-            () if self.awaits_predecessor() => Some(RestartWait::FormerMaster),
-            () if self.awaits_loading_copy() => Some(RestartWait::LoadingNode),
-            () if self.waits_after_start(cx) => Some(RestartWait::Replicas),
-            () => self.state.without_lease_since_ms.map(|_| RestartWait::Masters),
+            () if self.awaits_predecessor() => Some(RestartWaitReason::FormerMaster),
+            () if self.awaits_loading_copy() => Some(RestartWaitReason::LoadingNode),
+            () if self.waits_after_start(cx) => Some(RestartWaitReason::Replicas),
+            () => self.state.without_lease_since_ms.map(|_| RestartWaitReason::Masters),
         }
     }
 
@@ -223,9 +223,9 @@ impl Machine {
     }
 
     /// Whether this master has been without a lease for longer than the node timeout. If it has not had a lease since
-    /// it restarted, the limit is capped at `RestartWait::TIMEOUT_MS`.
+    /// it restarted, the limit is capped at `RestartWaitReason::TIMEOUT_MS`.
     fn has_waited_too_long(&self, cx: &Cx<'_>) -> bool {
-        let timeout_ms = if self.state.restarted_ms.is_some() { RestartWait::TIMEOUT_MS } else { i64::MAX };
+        let timeout_ms = if self.state.restarted_ms.is_some() { RestartWaitReason::TIMEOUT_MS } else { i64::MAX };
         let limit_ms = self.config.node_timeout_ms.min(timeout_ms);
         self.state.without_lease_since_ms.is_some_and(|since_ms| cx.steady_ms - since_ms > limit_ms)
     }

@@ -13,7 +13,7 @@ pub struct Stats {
     pub links_buffer_limit_exceeded: u64,
     /// Messages that could not be decoded.
     pub malformed_frames: u64,
-    pub failovers: Failovers,
+    pub failovers: FailoverStats,
 }
 
 impl Stats {
@@ -36,22 +36,22 @@ impl Stats {
 
 /// Statistics about the failovers that promoted this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Failovers {
+pub struct FailoverStats {
     pub count: u64,
     pub total_ms: i64,
-    pub last: Option<Failover>,
+    pub last: Option<FailoverTiming>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Failover {
+pub struct FailoverTiming {
     /// The time from the master's failure, or from CLUSTER FAILOVER, until the promotion.
     pub took_ms: i64,
     pub ended_unix_ms: i64,
 }
 
-impl Failovers {
-    pub fn add(&mut self, failover: Failover) {
-        *self = Failovers {
+impl FailoverStats {
+    pub fn add(&mut self, failover: FailoverTiming) {
+        *self = FailoverStats {
             count: self.count + 1,
             total_ms: self.total_ms + failover.took_ms,
             last: Some(failover),
@@ -61,7 +61,7 @@ impl Failovers {
 
 /// The cluster as one node sees it. `Display` returns the text of CLUSTER INFO.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Summary {
+pub struct ClusterSummary {
     pub is_ok: bool,
     pub slots_assigned: u64,
     pub slots_pfail: u64,
@@ -79,13 +79,13 @@ pub struct Summary {
     pub links_buffer_limit_exceeded: u64,
 }
 
-impl Summary {
+impl ClusterSummary {
     pub fn slots_ok(&self) -> u64 {
         self.slots_assigned - self.slots_pfail - self.slots_fail
     }
 }
 
-impl fmt::Display for Summary {
+impl fmt::Display for ClusterSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "cluster_state:{}\r\n", if self.is_ok { "ok" } else { "fail" })?;
         for (name, value) in [

@@ -9,7 +9,7 @@ mod transfers;
 
 use super::*;
 use crate::id::NodeIp;
-use crate::wire::{Body, Heartbeat, Message, MessageType, ShortMessage};
+use crate::wire::{Body, HeartbeatKind, Message, MessageType, ShortMessage};
 use crate::{NodeFlags, NodesConf};
 use protocol::Slot;
 use protocol::link::EndpointsDigest;
@@ -446,7 +446,7 @@ fn redis_7_0_gets_no_unknown_extensions() {
     let plain = |frame: &[u8]| {
         let mut message = Message::decode(frame).unwrap();
         let Body::Heartbeat { kind, extensions, .. } = &mut message.body else { panic!() };
-        *kind = Heartbeat::Pong;
+        *kind = HeartbeatKind::Pong;
         extensions.clear();
         message.encode()
     };
@@ -665,7 +665,7 @@ fn elect_while_the_master_runs(failover_is_requested: bool) {
     let mut cluster = Cluster::connected(4, 3);
     cluster.replica_of(3, 0);
     assert!(cluster.machines[0].writes_until_ms() > cluster.now_ms);
-    let master_link = MasterLink::Up { last_interaction_ms: cluster.now_ms };
+    let master_link = MasterLinkState::Up { last_interaction_ms: cluster.now_ms };
     let facts = ReplicationStatus { master_link, ..ReplicationStatus::default() };
     cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
     if failover_is_requested {
@@ -706,8 +706,8 @@ fn a_replica_stays_while_its_master_does_not_answer() {
         cluster.tick(70);
         (2..5).filter(|&at| cluster.logged(at, "Migrating to orphaned master")).count()
     };
-    assert_eq!(tick_with(MasterLink::Down { since_ms: 0 }), 0);
-    assert_eq!(tick_with(MasterLink::Up { last_interaction_ms: 0 }), 1);
+    assert_eq!(tick_with(MasterLinkState::Down { since_ms: 0 }), 0);
+    assert_eq!(tick_with(MasterLinkState::Up { last_interaction_ms: 0 }), 1);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine};
 use crate::flags::NodeFlags;
-use crate::wire::Heartbeat;
+use crate::wire::HeartbeatKind;
 
 /// The interval between pings to a random node.
 const SAMPLE_INTERVAL_MS: i64 = 1000;
@@ -91,7 +91,7 @@ impl Machine {
             }
         }
         if let Some(link) = oldest.and_then(|idx| self.link_to(idx)) {
-            self.send_heartbeat(cx, link, Heartbeat::Ping);
+            self.send_heartbeat(cx, link, HeartbeatKind::Ping);
         }
     }
 
@@ -125,10 +125,10 @@ impl Machine {
             if is_unanswered && data_delay_ms <= timeout_ms / 2 {
                 // The peer is alive, so ping it again. The earlier ping or its reply may have been dropped, because a
                 // node sends nothing while it cannot save an epoch.
-                return self.ping_again(cx, link, idx, Heartbeat::Ping);
+                return self.ping_again(cx, link, idx, HeartbeatKind::Ping);
             }
             if node.ping_sent_ms == 0 && overdue {
-                return self.send_heartbeat(cx, link, Heartbeat::Ping);
+                return self.send_heartbeat(cx, link, HeartbeatKind::Ping);
             }
             if self.failover_replica() == Some(idx) {
                 return self.ping_failover_replica(cx, idx);
@@ -144,7 +144,7 @@ impl Machine {
 
     /// Sends a PING or MEET. If an earlier ping is still unanswered, the node timeout is still measured from that
     /// earlier ping.
-    pub(super) fn ping_again(&mut self, cx: &mut Cx<'_>, link: LinkId, idx: NodeIdx, kind: Heartbeat) {
+    pub(super) fn ping_again(&mut self, cx: &mut Cx<'_>, link: LinkId, idx: NodeIdx, kind: HeartbeatKind) {
         let pending_since_ms = self.nodes[idx].ping_sent_ms;
         self.send_heartbeat(cx, link, kind);
         let node = &mut self.nodes[idx];
@@ -188,7 +188,7 @@ impl Machine {
         };
         node.unanswered_meet_ms = Some(cx.now_ms.max(sent_ms));
         if let Some(link) = self.link_to(idx) {
-            self.send_heartbeat(cx, link, Heartbeat::Meet);
+            self.send_heartbeat(cx, link, HeartbeatKind::Meet);
         }
     }
 }

@@ -3,13 +3,13 @@
 
 use super::commands::lossy;
 use super::node::{Node, NodeIdx};
-use super::{CommandError, Failovers, LinkId, Machine, Stats, Summary};
+use super::{CommandError, FailoverStats, LinkId, Machine, Stats, ClusterSummary};
 use crate::flags::NodeFlags;
-use crate::for_clients::{ClientFacingInfo, ClientKind};
+use crate::for_clients::{ClientFacingInfo, ClientConnectionKind};
 use crate::id::{Address, Epoch, NodeId, ShardId};
 use crate::nodes_conf::NodeLineFormat;
 use crate::routing::{NO_OWNER, RouteNode, RoutingTable};
-use crate::wire::{Direction, MessageType};
+use crate::wire::{MigrationDirection, MessageType};
 use protocol::Slot;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -126,12 +126,12 @@ impl Machine {
     }
 
     /// CLUSTER NODES.
-    pub fn nodes_text(&self, client: ClientKind) -> String {
+    pub fn nodes_text(&self, client: ClientConnectionKind) -> String {
         self.nodes.iter().map(|(idx, _)| self.line_for(client, idx) + "\n").collect()
     }
 
     /// CLUSTER REPLICAS: returns a line for each replica of a master.
-    pub fn replica_lines(&self, id: &[u8], client: ClientKind) -> Result<Vec<String>, CommandError> {
+    pub fn replica_lines(&self, id: &[u8], client: ClientConnectionKind) -> Result<Vec<String>, CommandError> {
         let idx = self.lookup(id).ok_or_else(|| CommandError::UnknownNode { id: lossy(id) })?;
         if self.nodes[idx].is_replica() {
             return Err(CommandError::NotAMaster);
@@ -140,7 +140,7 @@ impl Machine {
     }
 
     /// Formats one node's line for CLUSTER NODES.
-    fn line_for(&self, client: ClientKind, idx: NodeIdx) -> String {
+    fn line_for(&self, client: ClientConnectionKind, idx: NodeIdx) -> String {
         let mut record = self.record(idx);
         record.address = record.for_clients.address(record.address, client);
         if idx == self.me {
@@ -148,7 +148,7 @@ impl Machine {
                 let open = self.shown_open_slots(direction).into_iter();
                 open.map(|(slot, other)| (slot, self.nodes[other].id)).collect()
             };
-            (record.migrating, record.importing) = (open(Direction::Migrating), open(Direction::Importing));
+            (record.migrating, record.importing) = (open(MigrationDirection::Migrating), open(MigrationDirection::Importing));
         }
         let mut line = String::new();
         record.write_line(&mut line, NodeLineFormat::Client, client.uses_tls);
@@ -161,7 +161,7 @@ impl Machine {
     }
 
     /// Returns the metrics for CLUSTER INFO.
-    pub fn summary(&self) -> Summary {
+    pub fn summary(&self) -> ClusterSummary {
         let slots = |is_counted: fn(&Node) -> bool| {
             self.nodes
                 .iter()
@@ -173,7 +173,7 @@ impl Machine {
             let counts = MessageType::ALL.into_iter().map(|kind| (kind, count(&self.stats, kind)));
             counts.filter(|(_, count)| *count > 0).collect()
         };
-        Summary {
+        ClusterSummary {
             is_ok: self.state.ok,
             slots_assigned: slots(|_| true),
             slots_pfail: slots(|node| node.is_pfail() && !node.is_failed()),
@@ -190,7 +190,7 @@ impl Machine {
     }
 
     /// Returns statistics on the failovers in which this node replaced its master.
-    pub fn failovers(&self) -> Failovers {
+    pub fn failovers(&self) -> FailoverStats {
         self.stats.failovers
     }
 
@@ -304,7 +304,7 @@ impl Machine {
             open.filter_map(|(slot, idx)| Some((slot, *position.get(&idx)?))).collect()
         };
         let (migrating, importing): (Vec<_>, Vec<_>) =
-            (moves(Direction::Migrating), moves(Direction::Importing));
+            (moves(MigrationDirection::Migrating), moves(MigrationDirection::Importing));
         let held = self.held_slots(false);
         let stranded = self.held_slots(true);
         RoutingTable {

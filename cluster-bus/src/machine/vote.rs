@@ -5,7 +5,7 @@ use super::node::NodeIdx;
 use super::obligations::{OldMasterStatus, OpenVote, VoteDecision, VoteDenial, VoteRequest};
 use super::{Cx, LogLevel, Machine, log, notice};
 use crate::in_sync::VotePledge;
-use crate::wire::{Header, Heartbeat, Message};
+use crate::wire::{Header, HeartbeatKind, Message};
 use protocol::slot_set::bitmap_slots;
 
 /// How long a vote blocks votes for competing replicas when the candidate belongs to an in-sync set (the nodes eligible
@@ -117,7 +117,7 @@ impl Machine {
         } else if let Some(link) =
             self.link_to(candidate).filter(|_| header.current_epoch < self.current_epoch)
         {
-            self.send_heartbeat(cx, link, Heartbeat::Pong);
+            self.send_heartbeat(cx, link, HeartbeatKind::Pong);
         }
     }
 

@@ -4,7 +4,7 @@ use super::net::Host;
 use super::parcels::{PARCELS, Route};
 use super::stream::Streams;
 use super::world::World;
-use crate::{DatasetOrigin, MasterLink, NodeId, NodeIp, ReplicationStatus};
+use crate::{DatasetOrigin, MasterLinkState, NodeId, NodeIp, ReplicationStatus};
 use protocol::lineage::{Lineage, Term};
 use std::ops::Range;
 
@@ -32,7 +32,7 @@ pub(super) struct Server {
     served_ms: Option<i64>,
     /// The replication offset at which this server was promoted.
     promoted_at: u64,
-    pub link: MasterLink,
+    pub link: MasterLinkState,
     pub is_paused: bool,
     /// Whether replication is stalled: the link is up, but no writes arrive.
     pub is_lagging: bool,
@@ -100,7 +100,7 @@ impl Server {
                 (None, Some(until_ms)) => DatasetOrigin::Master { until_ms },
                 (None, None) => self.provenance,
             };
-            (self.link, self.master_lost_data) = (MasterLink::Never, false);
+            (self.link, self.master_lost_data) = (MasterLinkState::Never, false);
         }
         self.follows = Some((master, ip));
     }
@@ -113,13 +113,13 @@ impl Server {
         (self.replaced_ms, self.served_ms) = (self.last_linked_ms(), None);
         self.provenance =
             self.replaced_ms.map_or(self.provenance, |until_ms| DatasetOrigin::Replica { until_ms });
-        (self.follows, self.link, self.master_lost_data) = (None, MasterLink::Never, false);
+        (self.follows, self.link, self.master_lost_data) = (None, MasterLinkState::Never, false);
     }
 
     fn last_linked_ms(&self) -> Option<i64> {
         match self.link {
-            MasterLink::Never => None,
-            MasterLink::Up { last_interaction_ms: at_ms } | MasterLink::Down { since_ms: at_ms } => {
+            MasterLinkState::Never => None,
+            MasterLinkState::Up { last_interaction_ms: at_ms } | MasterLinkState::Down { since_ms: at_ms } => {
                 Some(at_ms)
             }
         }
@@ -136,7 +136,7 @@ impl Server {
     }
 
     pub(super) fn is_linked(&self) -> bool {
-        matches!(self.link, MasterLink::Up { .. })
+        matches!(self.link, MasterLinkState::Up { .. })
     }
 
     fn has_history(&self) -> bool {
@@ -144,8 +144,8 @@ impl Server {
     }
 
     pub(super) fn lose_link(&mut self) {
-        if let MasterLink::Up { last_interaction_ms } = self.link {
-            self.link = MasterLink::Down { since_ms: last_interaction_ms };
+        if let MasterLinkState::Up { last_interaction_ms } = self.link {
+            self.link = MasterLinkState::Down { since_ms: last_interaction_ms };
         }
     }
 }
@@ -270,6 +270,6 @@ impl World {
         lineage.settle();
         (server.lineage, server.provenance, server.served_ms) = (lineage, DatasetOrigin::Copy, None);
         (server.source, server.master_lost_data) = (Some(id), false);
-        server.link = MasterLink::Up { last_interaction_ms: self.now_ms };
+        server.link = MasterLinkState::Up { last_interaction_ms: self.now_ms };
     }
 }

@@ -10,7 +10,7 @@
 use super::net::Host;
 use super::parcels::Reply;
 use super::world::World;
-use crate::{MasterLink, ReviewRound};
+use crate::{MasterLinkState, ReviewContext};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum duration of a full sync.
@@ -84,7 +84,7 @@ impl World {
                     Some((self.nodes[*replica].id, super::data::offset_of((*acked)?)))
                 })
                 .collect();
-            let round = ReviewRound {
+            let round = ReviewContext {
                 now_ms: self.steady_ms(host),
                 log_end: offset,
                 asked_offset: offset,
@@ -125,7 +125,7 @@ impl World {
             // Occasionally force a full sync, as if the backlog were too short.
             && self.rng.u8(..8) > 0;
         if can_continue {
-            self.nodes[host].server.link = MasterLink::Up { last_interaction_ms: self.now_ms };
+            self.nodes[host].server.link = MasterLinkState::Up { last_interaction_ms: self.now_ms };
         } else if self.machine(source).is_some_and(|machine| machine.must_refuse_full_sync(&replica_id))
             || self.machine(host).is_some_and(|machine| machine.must_keep_data())
         {

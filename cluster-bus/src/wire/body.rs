@@ -1,6 +1,6 @@
 //! The body of a message, which follows the header.
 
-use super::gossip::{GOSSIP_LEN, Gossip};
+use super::gossip::{GOSSIP_LEN, GossipEntry};
 use super::header::{BodyLayout, HEADER_LEN, id_at};
 use super::{Extension, Header, MessageType, WireError, field, u32_at, u64_at};
 use crate::id::{Epoch, NodeId};
@@ -8,7 +8,7 @@ use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
 
 /// The types of messages that contain gossip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Heartbeat {
+pub enum HeartbeatKind {
     Ping,
     Pong,
     /// A ping that also asks the receiver to add the sender to its cluster.
@@ -19,8 +19,8 @@ pub enum Heartbeat {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Body<'a> {
     Heartbeat {
-        kind: Heartbeat,
-        gossip: Vec<Gossip>,
+        kind: HeartbeatKind,
+        gossip: Vec<GossipEntry>,
         extensions: Vec<Extension<'a>>,
     },
     /// A majority of the masters cannot reach `node`.
@@ -55,9 +55,9 @@ const MODULE_HEAD_LEN: usize = 13;
 impl<'a> Body<'a> {
     pub const fn message_type(&self) -> MessageType {
         match self {
-            Body::Heartbeat { kind: Heartbeat::Ping, .. } => MessageType::Ping,
-            Body::Heartbeat { kind: Heartbeat::Pong, .. } => MessageType::Pong,
-            Body::Heartbeat { kind: Heartbeat::Meet, .. } => MessageType::Meet,
+            Body::Heartbeat { kind: HeartbeatKind::Ping, .. } => MessageType::Ping,
+            Body::Heartbeat { kind: HeartbeatKind::Pong, .. } => MessageType::Pong,
+            Body::Heartbeat { kind: HeartbeatKind::Meet, .. } => MessageType::Meet,
             Body::Fail { .. } => MessageType::Fail,
             Body::Publish { sharded: false, .. } => MessageType::Publish,
             Body::Publish { sharded: true, .. } => MessageType::PublishShard,
@@ -84,9 +84,9 @@ impl<'a> Body<'a> {
             }
         };
         match layout.message_type {
-            MessageType::Ping => decode_heartbeat(Heartbeat::Ping, header, layout, frame),
-            MessageType::Pong => decode_heartbeat(Heartbeat::Pong, header, layout, frame),
-            MessageType::Meet => decode_heartbeat(Heartbeat::Meet, header, layout, frame),
+            MessageType::Ping => decode_heartbeat(HeartbeatKind::Ping, header, layout, frame),
+            MessageType::Pong => decode_heartbeat(HeartbeatKind::Pong, header, layout, frame),
+            MessageType::Meet => decode_heartbeat(HeartbeatKind::Meet, header, layout, frame),
             MessageType::Fail => exactly(40, Body::Fail { node: id_at(frame, at)? }),
             MessageType::Publish => decode_publish(frame, false),
             MessageType::PublishShard => decode_publish(frame, true),
@@ -157,7 +157,7 @@ impl<'a> Body<'a> {
 }
 
 fn decode_heartbeat<'a>(
-    kind: Heartbeat,
+    kind: HeartbeatKind,
     header: &Header<'_>,
     layout: &BodyLayout,
     frame: &'a [u8],
@@ -168,7 +168,7 @@ fn decode_heartbeat<'a>(
         return Err(WireError::LengthMismatch { len: frame.len(), expected: after_gossip });
     }
     let gossip =
-        (0..count).map(|i| Gossip::decode(frame, HEADER_LEN + i * GOSSIP_LEN)).collect::<Result<_, _>>()?;
+        (0..count).map(|i| GossipEntry::decode(frame, HEADER_LEN + i * GOSSIP_LEN)).collect::<Result<_, _>>()?;
     let mut extensions = Vec::new();
     let mut at = after_gossip;
     for _ in 0..layout.extensions.unwrap_or(0) {

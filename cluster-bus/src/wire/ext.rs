@@ -7,7 +7,7 @@
 use super::header::id_at;
 use super::{Header, WireError, u16_at, u32_at, u64_at};
 use crate::id::{Epoch, ID_LEN, MigrationId, NodeId, ShardId};
-use crate::in_sync::{InSyncSet, SetStamp, VotePledge};
+use crate::in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
 use crate::transfer::{Stage, Transfer};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
@@ -37,7 +37,7 @@ const STAMP_LEN: usize = 16;
 
 /// Whether an open slot (a slot being moved key by key) is migrating from a node or being imported by it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Direction {
+pub enum MigrationDirection {
     Migrating,
     Importing,
 }
@@ -64,7 +64,7 @@ pub enum Extension<'a> {
     /// `availability-zone`. Since Valkey 9.1.
     Zone(&'a [u8]),
     /// The slots that the sender is migrating to `node`, or importing from it.
-    OpenSlots { direction: Direction, node: NodeId, slots: Vec<Slot> },
+    OpenSlots { direction: MigrationDirection, node: NodeId, slots: Vec<Slot> },
     /// Asks the receiver to store a new in-sync set (the nodes eligible for promotion) for the sender's shard.
     Proposal(InSyncSet),
     /// The newest in-sync set that the sender knows for a shard.
@@ -77,7 +77,7 @@ pub enum Extension<'a> {
     /// A voter's response to a proposal or a vote request. `stored` identifies the proposal that the voter saved, and
     /// is `None` when the response accompanies a vote. `backs` lists the masters that the voter recognizes as current
     /// voters, with their epochs.
-    Answer { stored: Option<SetStamp>, backs: Vec<(NodeId, Epoch)> },
+    Answer { stored: Option<InSyncSetVersion>, backs: Vec<(NodeId, Epoch)> },
     /// One of the shard's atomic migrations, sent by the master to a replica, or echoed back as confirmation.
     Transfer(Transfer),
     /// The sender's stage in an atomic migration, sent to the master on the other side.
@@ -121,7 +121,7 @@ impl<'a> Extension<'a> {
             ZONE => Extension::Zone(up_to_nul(payload)),
             MIGRATING | IMPORTING => {
                 let direction =
-                    if extension_type == MIGRATING { Direction::Migrating } else { Direction::Importing };
+                    if extension_type == MIGRATING { MigrationDirection::Migrating } else { MigrationDirection::Importing };
                 let count_at = at + HEAD_LEN + ID_LEN;
                 let slot = |nth| u16_at(inside, count_at + 2 + nth * 2).ok().and_then(Slot::new);
                 let slots = (0..usize::from(u16_at(inside, count_at)?))
@@ -167,7 +167,7 @@ impl<'a> Extension<'a> {
             Extension::ClientTlsPort(port) => encode_one(CLIENT_TLS_PORT, &[&port.to_be_bytes()], out),
             Extension::Zone(zone) => encode_one(ZONE, &[zone, &[0]], out),
             Extension::OpenSlots { direction, node, slots } => {
-                let extension_type = if *direction == Direction::Migrating { MIGRATING } else { IMPORTING };
+                let extension_type = if *direction == MigrationDirection::Migrating { MIGRATING } else { IMPORTING };
                 let numbers: Vec<u8> = slots.iter().flat_map(|slot| slot.get().to_be_bytes()).collect();
                 encode_one(
                     extension_type,
@@ -197,8 +197,8 @@ fn shard_at(bytes: &[u8], at: usize) -> Result<ShardId, WireError> {
     bytes.get(at..at + ID_LEN).and_then(ShardId::parse).ok_or(WireError::BadNodeId { at })
 }
 
-fn stamp_at(bytes: &[u8], at: usize) -> Result<SetStamp, WireError> {
-    Ok(SetStamp { epoch: Epoch(u64_at(bytes, at)?), version: u64_at(bytes, at + 8)? })
+fn stamp_at(bytes: &[u8], at: usize) -> Result<InSyncSetVersion, WireError> {
+    Ok(InSyncSetVersion { epoch: Epoch(u64_at(bytes, at)?), version: u64_at(bytes, at + 8)? })
 }
 
 /// Reads IDs up to the end of the extension.
@@ -216,7 +216,7 @@ fn set_at(bytes: &[u8], at: usize) -> Result<InSyncSet, WireError> {
     })
 }
 
-fn stamp_bytes(stamp: SetStamp) -> Vec<u8> {
+fn stamp_bytes(stamp: InSyncSetVersion) -> Vec<u8> {
     [stamp.epoch.0.to_be_bytes(), stamp.version.to_be_bytes()].concat()
 }
 

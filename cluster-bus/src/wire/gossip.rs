@@ -10,7 +10,7 @@ pub const GOSSIP_LEN: usize = 104;
 
 /// A gossip entry.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Gossip {
+pub struct GossipEntry {
     pub node: NodeId,
     /// The Unix time of the sender's unanswered ping to `node`, or 0 if there is none.
     pub ping_sent_s: u32,
@@ -23,9 +23,9 @@ pub struct Gossip {
     pub second_port: u16,
 }
 
-impl Gossip {
-    pub(super) fn decode(frame: &[u8], at: usize) -> Result<Gossip, WireError> {
-        Ok(Gossip {
+impl GossipEntry {
+    pub(super) fn decode(frame: &[u8], at: usize) -> Result<GossipEntry, WireError> {
+        Ok(GossipEntry {
             node: id_at(frame, at)?,
             ping_sent_s: u32_at(frame, at + 40)?,
             pong_received_s: u32_at(frame, at + 44)?,

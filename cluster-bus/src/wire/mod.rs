@@ -16,11 +16,11 @@ mod short;
 #[cfg(test)]
 mod tests;
 
-pub use body::{Body, Heartbeat};
+pub use body::{Body, HeartbeatKind};
 pub use error::WireError;
-pub use ext::{Direction, Extension};
+pub use ext::{MigrationDirection, Extension};
 pub use frame::{DEFAULT_MAX_FRAME_BYTES, Deframer, frame_len};
-pub use gossip::{GOSSIP_LEN, Gossip};
+pub use gossip::{GOSSIP_LEN, GossipEntry};
 pub use header::{BalasFields, HEADER_LEN, Header, MessageFlags, SHARED_HEADER, raw_sender, raw_type};
 pub use short::ShortMessage;
 

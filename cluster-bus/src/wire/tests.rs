@@ -1,7 +1,7 @@
 use super::*;
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, NodeId, NodeIp, ShardId};
-use crate::in_sync::{InSyncSet, SetStamp, VotePledge};
+use crate::in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
 use proptest::prelude::*;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
@@ -63,8 +63,8 @@ prop_compose! {
 
 prop_compose! {
     fn gossip()(node in node_id(), times in any::<(u32, u32)>(), ip in ip(),
-                ports in any::<(u16, u16, u16)>(), flags in any::<u16>()) -> Gossip {
-        Gossip {
+                ports in any::<(u16, u16, u16)>(), flags in any::<u16>()) -> GossipEntry {
+        GossipEntry {
             node, ping_sent_s: times.0, pong_received_s: times.1, ip, port: ports.0, bus_port: ports.1,
             flags: NodeFlags::from_bits(flags), second_port: ports.2,
         }
@@ -76,8 +76,8 @@ fn shard_id() -> impl Strategy<Value = ShardId> {
 }
 
 /// Versions begin with 1.
-fn stamp() -> impl Strategy<Value = SetStamp> {
-    (any::<u64>(), 1..=u64::MAX).prop_map(|(epoch, version)| SetStamp { epoch: Epoch(epoch), version })
+fn stamp() -> impl Strategy<Value = InSyncSetVersion> {
+    (any::<u64>(), 1..=u64::MAX).prop_map(|(epoch, version)| InSyncSetVersion { epoch: Epoch(epoch), version })
 }
 
 prop_compose! {
@@ -119,7 +119,7 @@ fn extension() -> impl Strategy<Value = Extension<'static>> {
             .prop_map(|(stored, backs)| Extension::Answer { stored, backs }),
         (any::<bool>(), node_id(), proptest::collection::vec(0..16384u16, 0..9)).prop_map(
             |(is_source, node, slots)| {
-                let direction = if is_source { Direction::Migrating } else { Direction::Importing };
+                let direction = if is_source { MigrationDirection::Migrating } else { MigrationDirection::Importing };
                 Extension::OpenSlots {
                     direction,
                     node,
@@ -131,7 +131,7 @@ fn extension() -> impl Strategy<Value = Extension<'static>> {
 }
 
 fn body() -> impl Strategy<Value = Body<'static>> {
-    let kind = prop_oneof![Just(Heartbeat::Ping), Just(Heartbeat::Pong), Just(Heartbeat::Meet)];
+    let kind = prop_oneof![Just(HeartbeatKind::Ping), Just(HeartbeatKind::Pong), Just(HeartbeatKind::Meet)];
     prop_oneof![
         (kind, proptest::collection::vec(gossip(), 0..8), proptest::collection::vec(extension(), 0..5))
             .prop_map(|(kind, gossip, extensions)| Body::Heartbeat { kind, gossip, extensions }),
@@ -253,7 +253,7 @@ fn a_frame_may_arrive_byte_by_byte() {
 fn unknown_extensions_are_decoded_but_not_encoded() {
     let slots = SlotSet::default();
     let body = Body::Heartbeat {
-        kind: Heartbeat::Ping,
+        kind: HeartbeatKind::Ping,
         gossip: Vec::new(),
         extensions: vec![Extension::Unknown { extension_type: 4 }, Extension::Hostname(b"h")],
     };

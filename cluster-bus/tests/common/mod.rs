@@ -3,7 +3,7 @@
 
 use balas_cluster_bus::wire::Deframer;
 use balas_cluster_bus::{
-    Action, Config, Cx, DatasetOrigin, Event, LinkId, Machine, MasterLink, NodeIp, ReplicationStatus,
+    Action, Config, Cx, DatasetOrigin, Event, LinkId, Machine, MasterLinkState, NodeIp, ReplicationStatus,
 };
 use balas_tests::server::{Kind, Server, free_port};
 use protocol::link::EndpointsDigest;
@@ -112,7 +112,7 @@ impl SocketNode {
                 self.step(Event::WritesPaused { repl_offset });
             }
             Action::ReplicateFrom { .. } => {
-                self.facts.master_link = MasterLink::Up { last_interaction_ms: now_ms() };
+                self.facts.master_link = MasterLinkState::Up { last_interaction_ms: now_ms() };
                 self.facts.provenance = DatasetOrigin::Copy;
                 self.actions.push(action);
             }
@@ -163,7 +163,7 @@ impl SocketNode {
         }
         if now_ms() - self.last_tick_ms >= 100 {
             self.last_tick_ms = now_ms();
-            if let MasterLink::Up { last_interaction_ms } = &mut self.facts.master_link {
+            if let MasterLinkState::Up { last_interaction_ms } = &mut self.facts.master_link {
                 *last_interaction_ms = now_ms();
             }
             let facts = self.facts;

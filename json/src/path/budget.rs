@@ -4,7 +4,7 @@
 //! or `$[0,0][0,0]…`. It covers the whole command because a command can repeat a path or a key. The budget is a
 //! constant plus a multiple of the size of the documents.
 
-use super::Edge;
+use super::LocationStep;
 use super::patterns::PatternCache;
 use crate::value::{MAX_DEPTH, Value, View};
 
@@ -90,9 +90,9 @@ impl Budget {
     }
 
     #[inline]
-    pub(crate) fn pay_for_match(&mut self, value: View<'_>, trail: &[Edge<'_>]) -> Result<(), TooComplex> {
+    pub(crate) fn pay_for_match(&mut self, value: View<'_>, trail: &[LocationStep<'_>]) -> Result<(), TooComplex> {
         self.matches.spend(1 + trail.len() / LEVELS_PER_MATCH)?;
-        self.spend_bytes(value.memory_bytes() + trail.iter().map(Edge::bytes).sum::<usize>())
+        self.spend_bytes(value.memory_bytes() + trail.iter().map(LocationStep::bytes).sum::<usize>())
     }
 
     /// Charges the budget for bytes that the command reads, copies or prints.

@@ -10,26 +10,26 @@ pub struct Location(pub(crate) Vec<Value>);
 
 /// One step of a [`Location`], borrowed from the document.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Edge<'a> {
+pub(crate) enum LocationStep<'a> {
     Index(usize),
     Name(&'a [u8]),
 }
 
-impl Edge<'_> {
+impl LocationStep<'_> {
     /// Returns the size in bytes of this step when stored in a [`Location`].
     pub(super) fn bytes(&self) -> usize {
         match self {
-            Edge::Index(_) => size_of::<Value>(),
-            Edge::Name(name) => View::String(name).memory_bytes(),
+            LocationStep::Index(_) => size_of::<Value>(),
+            LocationStep::Name(name) => View::String(name).memory_bytes(),
         }
     }
 }
 
 impl Location {
-    pub(crate) fn of(trail: &[Edge<'_>]) -> Location {
-        let owned = |edge: &Edge| match *edge {
-            Edge::Index(index) => Number::from(index as u64).into(),
-            Edge::Name(name) => Value::from_utf8(name),
+    pub(crate) fn of(trail: &[LocationStep<'_>]) -> Location {
+        let owned = |edge: &LocationStep| match *edge {
+            LocationStep::Index(index) => Number::from(index as u64).into(),
+            LocationStep::Name(name) => Value::from_utf8(name),
         };
         Location(trail.iter().map(owned).collect())
     }

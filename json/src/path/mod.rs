@@ -13,7 +13,7 @@ pub use location::Location;
 pub use parse::PathError;
 pub use target::{SetMode, Target, TargetError};
 
-pub(crate) use location::Edge;
+pub(crate) use location::LocationStep;
 pub(crate) use select::{BYTES_PER_STEP, MAX_RECURSION, children};
 
 use syntax::Step;

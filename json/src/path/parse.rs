@@ -1,7 +1,7 @@
 //! Parses paths by recursive descent, without backtracking.
 
 use super::Path;
-use super::syntax::{Comparison, Filter, Step, Term};
+use super::syntax::{Comparison, Filter, Step, FilterOperand};
 use crate::value::{Number, Value};
 use std::borrow::Cow;
 
@@ -29,7 +29,7 @@ pub enum PathError {
     TooDeep,
 }
 
-type Parsed<T> = Result<T, PathError>;
+type ParseResult<T> = Result<T, PathError>;
 
 impl Path {
     pub fn parse(text: &[u8]) -> Result<Path, PathError> {
@@ -96,7 +96,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes `token`, the parenthesis or bracket that closes a filter.
-    fn close_filter(&mut self, token: &str) -> Parsed<()> {
+    fn close_filter(&mut self, token: &str) -> ParseResult<()> {
         let rules = [self.could_compare.then_some(COMPARISONS), Some("and, or"), self.could_continue];
         (self.could_compare, self.could_continue) = (false, None);
         if self.eat(token) {
@@ -106,7 +106,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn steps(&mut self) -> Parsed<Vec<Step>> {
+    fn steps(&mut self) -> ParseResult<Vec<Step>> {
         let mut steps = Vec::new();
         loop {
             if self.eat("..") {
@@ -118,7 +118,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn step(&mut self) -> Parsed<Step> {
+    fn step(&mut self) -> ParseResult<Step> {
         if self.eat("[") {
             return self.bracket();
         }
@@ -132,7 +132,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of a bracketed step, after the `[`.
-    fn bracket(&mut self) -> Parsed<Step> {
+    fn bracket(&mut self) -> ParseResult<Step> {
         let opening = self.at - 1;
         if self.eat("?") {
             let filter = self.filter()?;
@@ -171,7 +171,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of a slice, after the first colon.
-    fn slice(&mut self, start: Option<i64>, opening: usize) -> Parsed<Step> {
+    fn slice(&mut self, start: Option<i64>, opening: usize) -> ParseResult<Step> {
         let end = self.integer();
         // If the closing bracket is missing, Redis' error names the last omitted part of `start:end:step`.
         let mut missing =
@@ -235,7 +235,7 @@ impl<'a> Parser<'a> {
         Some(text.as_str().into())
     }
 
-    fn filter(&mut self) -> Parsed<Filter> {
+    fn filter(&mut self) -> ParseResult<Filter> {
         self.nesting += 1;
         if self.nesting > MAX_NESTING {
             return Err(PathError::TooDeep);
@@ -249,8 +249,8 @@ impl<'a> Parser<'a> {
         &mut self,
         operator: &str,
         combine: fn(Vec<Filter>) -> Filter,
-        operand: impl Fn(&mut Self) -> Parsed<Filter>,
-    ) -> Parsed<Filter> {
+        operand: impl Fn(&mut Self) -> ParseResult<Filter>,
+    ) -> ParseResult<Filter> {
         let mut operands = vec![operand(self)?];
         while self.eat(operator) {
             operands.push(operand(self)?);
@@ -258,7 +258,7 @@ impl<'a> Parser<'a> {
         Ok(if operands.len() == 1 { operands.remove(0) } else { combine(operands) })
     }
 
-    fn test(&mut self) -> Parsed<Filter> {
+    fn test(&mut self) -> ParseResult<Filter> {
         const OPERATORS: [(&str, Comparison); 6] = [
             ("==", Comparison::Equal),
             ("!=", Comparison::Equal),
@@ -287,18 +287,18 @@ impl<'a> Parser<'a> {
 
     /// Parses the right side of `=~`. As in Redis, the filter never matches if the left side is a literal, or if the
     /// pattern is a literal that contains a backslash.
-    fn pattern(&mut self, left: Term) -> Parsed<Filter> {
+    fn pattern(&mut self, left: FilterOperand) -> ParseResult<Filter> {
         let (start, right) = (self.at, self.term(TERMS)?);
         self.could_compare = false;
         Ok(match (left, right) {
-            (Term::Literal(_), _) => Filter::NEVER,
-            (_, Term::Literal(_)) if self.text[start..self.at].contains('\\') => Filter::NEVER,
+            (FilterOperand::Literal(_), _) => Filter::NEVER,
+            (_, FilterOperand::Literal(_)) if self.text[start..self.at].contains('\\') => Filter::NEVER,
             (left, right) => Filter::Matches(left, right),
         })
     }
 
     /// Parses a filter operand. If there is none, the error names `rule` as the expected input.
-    fn term(&mut self, rule: &str) -> Parsed<Term> {
+    fn term(&mut self, rule: &str) -> ParseResult<FilterOperand> {
         let is_current = self.eat("@");
         if is_current || self.eat("$") {
             let position = self.at;
@@ -307,12 +307,12 @@ impl<'a> Parser<'a> {
             let first = has_name.then(|| self.step()).transpose()?;
             let steps: Vec<_> = first.into_iter().chain(self.steps()?).collect();
             self.could_continue = Some(if steps.is_empty() { "root" } else { DESCENDANTS });
-            return Ok(if is_current { Term::Current(steps) } else { Term::Root(steps, position) });
+            return Ok(if is_current { FilterOperand::Current(steps) } else { FilterOperand::Root(steps, position) });
         }
         self.could_continue = None;
         let words = [("true", true.into()), ("false", false.into()), ("null", Value::NULL)];
         let word = words.into_iter().find(|(word, _)| self.eat(word)).map(|(_, value)| value);
         let literal = word.or_else(|| self.string()).or_else(|| self.number().map(Value::from));
-        literal.map(Term::Literal).ok_or_else(|| expected(self.at, &[rule]))
+        literal.map(FilterOperand::Literal).ok_or_else(|| expected(self.at, &[rule]))
     }
 }

@@ -2,8 +2,8 @@
 
 use super::budget::{Budget, BudgetCounter, TooComplex};
 use super::patterns::PatternCache;
-use super::syntax::{Comparison, Filter, Step, Term};
-use super::{Edge, Location, Path};
+use super::syntax::{Comparison, Filter, Step, FilterOperand};
+use super::{LocationStep, Location, Path};
 use crate::value::{Value, View};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -52,9 +52,9 @@ impl Path {
         root: &'a Value,
         budget: &mut Budget,
         has_trail: bool,
-        mut found: impl FnMut(View<'a>, &[Edge<'a>]),
+        mut found: impl FnMut(View<'a>, &[LocationStep<'a>]),
     ) -> Result<(), TooComplex> {
-        let mut search = Search {
+        let mut search = PathEvaluator {
             root: root.view(),
             work: budget.steps,
             recursion: 0,
@@ -74,14 +74,14 @@ impl Path {
     }
 }
 
-type MatchCallback<'f, 'a> = &'f mut dyn FnMut(View<'a>, &[Edge<'a>]) -> Result<(), TooComplex>;
+type MatchCallback<'f, 'a> = &'f mut dyn FnMut(View<'a>, &[LocationStep<'a>]) -> Result<(), TooComplex>;
 
-struct Search<'a> {
+struct PathEvaluator<'a> {
     root: View<'a>,
     work: BudgetCounter,
     recursion: usize,
     /// The path from the root to the current value. Only maintained if `has_trail` is set.
-    trail: Vec<Edge<'a>>,
+    trail: Vec<LocationStep<'a>>,
     has_trail: bool,
     /// Cached results of filter terms that start with `$`, keyed by their offset in the path text.
     root_terms: BTreeMap<usize, Rc<[View<'a>]>>,
@@ -90,7 +90,7 @@ struct Search<'a> {
     patterns: Option<Box<PatternCache>>,
 }
 
-impl<'a> Search<'a> {
+impl<'a> PathEvaluator<'a> {
     fn follow(
         &mut self,
         steps: &[Step],
@@ -110,7 +110,7 @@ impl<'a> Search<'a> {
                     let index = from_start(index, array.len());
                     array
                         .get(index)
-                        .map_or(Ok(()), |child| self.enter(Edge::Index(index), rest, child, found))
+                        .map_or(Ok(()), |child| self.enter(LocationStep::Index(index), rest, child, found))
                 })
             }
             (Step::Slice { start, end, step }, View::Array(array)) => {
@@ -119,7 +119,7 @@ impl<'a> Search<'a> {
                 let elements = array.range(start..end);
                 self.work.spend(elements.len())?;
                 let mut chosen = (start..).zip(elements).step_by(*step);
-                chosen.try_for_each(|(index, child)| self.enter(Edge::Index(index), rest, child, found))
+                chosen.try_for_each(|(index, child)| self.enter(LocationStep::Index(index), rest, child, found))
             }
             (Step::Children, _) => children(value, |edge, child| self.enter(edge, rest, child, found)),
             (Step::Descendants, _) => {
@@ -142,12 +142,12 @@ impl<'a> Search<'a> {
     ) -> Result<(), TooComplex> {
         self.work.spend(1 + name.memory_bytes() / BYTES_PER_STEP)?;
         let (View::Object(object), View::String(name)) = (parent, name.view()) else { return Ok(()) };
-        object.entry(name).map_or(Ok(()), |(name, child)| self.enter(Edge::Name(name), rest, child, found))
+        object.entry(name).map_or(Ok(()), |(name, child)| self.enter(LocationStep::Name(name), rest, child, found))
     }
 
     fn enter(
         &mut self,
-        edge: Edge<'a>,
+        edge: LocationStep<'a>,
         steps: &[Step],
         child: View<'a>,
         found: MatchCallback<'_, 'a>,
@@ -207,13 +207,13 @@ impl<'a> Search<'a> {
     /// Returns whether any value of `term` satisfies `accepts`.
     fn any(
         &mut self,
-        term: &Term,
+        term: &FilterOperand,
         current: View<'a>,
         accepts: &mut dyn FnMut(&mut Self, View<'_>) -> Result<bool, TooComplex>,
     ) -> Result<bool, TooComplex> {
         // Charge a step for a `$` term even if it has no values, because it is tried once for each value on the other
         // side of the comparison.
-        self.work.spend(matches!(term, Term::Root(..)).into())?;
+        self.work.spend(matches!(term, FilterOperand::Root(..)).into())?;
         let mut first_accepted = |search: &mut Self, values: &[View<'a>]| {
             values
                 .iter()
@@ -222,12 +222,12 @@ impl<'a> Search<'a> {
                 .unwrap_or(Ok(false))
         };
         match term {
-            Term::Literal(value) => accepts(self, value.view()),
-            Term::Current(steps) => {
+            FilterOperand::Literal(value) => accepts(self, value.view()),
+            FilterOperand::Current(steps) => {
                 let (earlier, last) = self.values(steps, current)?;
                 Ok(first_accepted(self, &earlier)? || first_accepted(self, last.as_slice())?)
             }
-            Term::Root(steps, position) => {
+            FilterOperand::Root(steps, position) => {
                 let values = self.root_values(steps, *position)?;
                 first_accepted(self, &values)
             }
@@ -272,13 +272,13 @@ fn from_start(index: i64, len: usize) -> usize {
 
 pub(crate) fn children<'a, E>(
     parent: View<'a>,
-    mut visit: impl FnMut(Edge<'a>, View<'a>) -> Result<(), E>,
+    mut visit: impl FnMut(LocationStep<'a>, View<'a>) -> Result<(), E>,
 ) -> Result<(), E> {
     match parent {
         View::Array(array) => {
-            array.iter().enumerate().try_for_each(|(at, child)| visit(Edge::Index(at), child))
+            array.iter().enumerate().try_for_each(|(at, child)| visit(LocationStep::Index(at), child))
         }
-        View::Object(object) => object.iter().try_for_each(|(name, child)| visit(Edge::Name(name), child)),
+        View::Object(object) => object.iter().try_for_each(|(name, child)| visit(LocationStep::Name(name), child)),
         _ => Ok(()),
     }
 }

@@ -26,11 +26,11 @@ pub(super) enum Filter {
     All(Vec<Filter>),
     /// Negates a filter. Used to represent `!=` as the negation of `==`.
     Not(Box<Filter>),
-    Exists(Term),
+    Exists(FilterOperand),
     /// True if the comparison holds for any pair of values from the two terms.
-    Compare(Term, Comparison, Term),
+    Compare(FilterOperand, Comparison, FilterOperand),
     /// `=~`: true if any string from the left term matches any regular expression from the right term.
-    Matches(Term, Term),
+    Matches(FilterOperand, FilterOperand),
 }
 
 impl Filter {
@@ -47,7 +47,7 @@ pub(super) enum Comparison {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Term {
+pub(super) enum FilterOperand {
     Literal(Value),
     /// A path that starts at `@`, the value being filtered.
     Current(Vec<Step>),

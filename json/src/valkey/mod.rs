@@ -1,9 +1,9 @@
 //! Paths and writes with the semantics of Valkey's JSON module, where these differ from Redis.
 //!
-//! A write has two phases. First, the [`Write`] is *planned*, which computes its [`Edit`]s and the results for the
+//! A write has two phases. First, the [`WriteCommand`] is *planned*, which computes its [`Edit`]s and the results for the
 //! reply without changing the document. Then the edits are applied. Only planning can fail.
 
-mod agreement;
+mod compatibility;
 mod edit;
 mod parse;
 mod pointer;
@@ -11,10 +11,10 @@ mod select;
 mod syntax;
 mod write;
 
-pub use agreement::RedisCompatibility;
+pub use compatibility::RedisCompatibility;
 pub use edit::{Edit, Edits, ReplicatedCommand};
 pub use syntax::Path;
-pub use write::{Limits, Operation, Write, WritePlan};
+pub use write::{LimitMode, Operation, WriteCommand, WritePlan};
 
 use crate::path::TooComplex;
 

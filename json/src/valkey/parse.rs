@@ -1,7 +1,7 @@
 //! Parses Valkey paths by recursive descent, without backtracking.
 
 use super::Error;
-use super::syntax::{Comparison, Filter, Operand, Path, Step, Subject};
+use super::syntax::{Comparison, Filter, Operand, Path, Step, FilterSubject};
 use crate::value::Value;
 
 /// Maximum nesting depth of parentheses.
@@ -10,7 +10,7 @@ const MAX_NESTING: usize = 64;
 const AFTER_NAME: &str = ".[]()<>=!'\" |&";
 const TWO_CHARACTER_TOKENS: [&str; 7] = ["..", "==", "!=", "<=", ">=", "&&", "||"];
 
-type Parsed<T> = Result<T, Error>;
+type ParseResult<T> = Result<T, Error>;
 
 impl Path {
     /// Returns whether `text` is a path with a filter that Redis accepts but Valkey rejects.
@@ -59,11 +59,11 @@ impl<'a> Parser<'a> {
         is_next
     }
 
-    fn expect(&mut self, token: &str) -> Parsed<()> {
+    fn expect(&mut self, token: &str) -> ParseResult<()> {
         self.eat(token).then_some(()).ok_or(Error::InvalidPath)
     }
 
-    fn expect_spaced(&mut self, token: &str) -> Parsed<()> {
+    fn expect_spaced(&mut self, token: &str) -> ParseResult<()> {
         self.eat_spaced(token).then_some(()).ok_or(Error::InvalidPath)
     }
 
@@ -74,7 +74,7 @@ impl<'a> Parser<'a> {
         taken
     }
 
-    fn steps(&mut self, steps: &mut Vec<Step>) -> Parsed<()> {
+    fn steps(&mut self, steps: &mut Vec<Step>) -> ParseResult<()> {
         if !self.eat("$") {
             self.eat_dot();
         }
@@ -93,7 +93,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn step(&mut self, steps: &mut Vec<Step>) -> Parsed<()> {
+    fn step(&mut self, steps: &mut Vec<Step>) -> ParseResult<()> {
         if self.eat("..") {
             if self.rest.starts_with('.') {
                 return Err(Error::InvalidDots);
@@ -120,7 +120,7 @@ impl<'a> Parser<'a> {
 
     /// Returns the step for a wildcard that was just read. If a filter follows directly, Valkey ignores the wildcard,
     /// so the step is that filter.
-    fn after_wildcard(&mut self) -> Parsed<Step> {
+    fn after_wildcard(&mut self) -> ParseResult<Step> {
         if self.eat("[?") { self.filter_step() } else { Ok(Step::Children) }
     }
 
@@ -129,7 +129,7 @@ impl<'a> Parser<'a> {
         Step::Name { name, is_last: self.rest.len() <= 1 || TWO_CHARACTER_TOKENS.contains(&self.rest) }
     }
 
-    fn bare_name(&mut self) -> Parsed<Value> {
+    fn bare_name(&mut self) -> ParseResult<Value> {
         match self.take_while(|next| !AFTER_NAME.contains(next)) {
             "" => Err(Error::InvalidName),
             name => Ok(name.into()),
@@ -137,7 +137,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the step after an opening bracket. May first push a type check onto `steps`.
-    fn bracket(&mut self, steps: &mut Vec<Step>) -> Parsed<Step> {
+    fn bracket(&mut self, steps: &mut Vec<Step>) -> ParseResult<Step> {
         if self.eat_spaced("*") {
             self.expect_spaced("]")?;
             return self.after_wildcard();
@@ -168,7 +168,7 @@ impl<'a> Parser<'a> {
         self.expect_spaced("]").map(|()| Step::Indices(indices))
     }
 
-    fn names(&mut self) -> Parsed<Step> {
+    fn names(&mut self) -> ParseResult<Step> {
         let mut names = vec![self.quoted_name()?];
         while self.eat_spaced(",") {
             names.push(self.quoted_name()?);
@@ -178,7 +178,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of a slice, after the first colon.
-    fn slice(&mut self, start: i64) -> Parsed<Step> {
+    fn slice(&mut self, start: i64) -> ParseResult<Step> {
         let end = if self.rest.starts_with([':', ']']) { None } else { Some(self.integer()?) };
         let step = if self.eat_spaced(":") && !self.rest.starts_with(']') { self.integer()? } else { 1 };
         self.expect_spaced("]")?;
@@ -186,7 +186,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a signed integer. As in Valkey, the value wraps around on overflow.
-    fn integer(&mut self) -> Parsed<i64> {
+    fn integer(&mut self) -> ParseResult<i64> {
         let sign = if !self.eat("+") && self.eat("-") { -1 } else { 1 };
         let append = |sum: i64, digit: u8| sum.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
         match self.take_while(|next| next.is_ascii_digit()) {
@@ -205,14 +205,14 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of a JSON string, after the opening double quote.
-    fn json_string(&mut self) -> Parsed<Value> {
+    fn json_string(&mut self) -> ParseResult<Value> {
         match self.until('"') {
             (text, true) => literal(&format!("\"{text}\"")),
             _ => Err(Error::InvalidJson),
         }
     }
 
-    fn quoted_name(&mut self) -> Parsed<Value> {
+    fn quoted_name(&mut self) -> ParseResult<Value> {
         if self.eat("\"") {
             return self.json_string();
         }
@@ -227,14 +227,14 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of a filter step, after `[?`.
-    fn filter_step(&mut self) -> Parsed<Step> {
+    fn filter_step(&mut self) -> ParseResult<Step> {
         self.expect("(")?;
         let filter = self.parenthesized()?;
         self.expect_spaced("]").map(|()| Step::Filter(filter))
     }
 
     /// Parses the rest of a parenthesized filter expression, after the `(`.
-    fn parenthesized(&mut self) -> Parsed<Filter> {
+    fn parenthesized(&mut self) -> ParseResult<Filter> {
         self.nesting += 1;
         if self.nesting > MAX_NESTING {
             return Err(Error::PathTooDeep);
@@ -248,8 +248,8 @@ impl<'a> Parser<'a> {
         &mut self,
         operator: &str,
         combine: fn(Vec<Filter>) -> Filter,
-        operand: impl Fn(&mut Self) -> Parsed<Filter>,
-    ) -> Parsed<Filter> {
+        operand: impl Fn(&mut Self) -> ParseResult<Filter>,
+    ) -> ParseResult<Filter> {
         let mut operands = vec![operand(self)?];
         while self.eat_spaced(operator) {
             operands.push(operand(self)?);
@@ -257,7 +257,7 @@ impl<'a> Parser<'a> {
         Ok(if operands.len() == 1 { operands.remove(0) } else { combine(operands) })
     }
 
-    fn test(&mut self) -> Parsed<Filter> {
+    fn test(&mut self) -> ParseResult<Filter> {
         if self.eat_spaced("(") {
             return self.parenthesized();
         }
@@ -265,14 +265,14 @@ impl<'a> Parser<'a> {
             let (comparison, operand) = self.before_current()?;
             self.skip_spaces();
             if [")", "&&", "||"].iter().any(|end| self.rest.starts_with(end)) {
-                return Ok(Filter::Compare(Subject::Current, comparison, operand));
+                return Ok(Filter::Compare(FilterSubject::Current, comparison, operand));
             }
             let name = self.member()?.ok_or(Error::InvalidPath)?;
-            let subject = if self.eat("[") { self.element(name)? } else { Subject::Member(name) };
+            let subject = if self.eat("[") { self.element(name)? } else { FilterSubject::Member(name) };
             return Ok(Filter::Compare(subject, comparison, operand));
         }
         let subject = match self.member()? {
-            None => Subject::Current,
+            None => FilterSubject::Current,
             Some(name) if self.eat_spaced("[") => {
                 if self.eat_spaced("?") {
                     return self.any_element(name);
@@ -280,7 +280,7 @@ impl<'a> Parser<'a> {
                 self.element(name)?
             }
             Some(name) if ["<", ">", "==", "!="].iter().any(|start| self.rest.starts_with(start)) => {
-                Subject::Member(name)
+                FilterSubject::Member(name)
             }
             Some(name) => return Ok(Filter::Has(name)),
         };
@@ -289,13 +289,13 @@ impl<'a> Parser<'a> {
 
     /// Parses the start of a comparison such as `1 < @`, up to and including the `@`. The returned operator is
     /// reversed, as if `@` were on the left.
-    fn before_current(&mut self) -> Parsed<(Comparison, Operand)> {
+    fn before_current(&mut self) -> ParseResult<(Comparison, Operand)> {
         let (operand, comparison) = (self.operand()?, self.comparison()?);
         self.expect("@").map(|()| (comparison.reversed(), operand))
     }
 
     /// Reads the name after `@`, if there is one.
-    fn member(&mut self) -> Parsed<Option<Value>> {
+    fn member(&mut self) -> ParseResult<Option<Value>> {
         let has_dot = self.eat_dot();
         if !self.eat("[") {
             return has_dot.then(|| self.bare_name()).transpose();
@@ -306,22 +306,22 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the index and closing bracket after `@.name[`.
-    fn element(&mut self, name: Value) -> Parsed<Subject> {
+    fn element(&mut self, name: Value) -> ParseResult<FilterSubject> {
         self.skip_spaces();
         let index = self.integer()?;
-        self.expect("]").map(|()| Subject::Element(name, index))
+        self.expect("]").map(|()| FilterSubject::Element(name, index))
     }
 
     /// Parses the rest of a nested filter, after `@.name[?`.
-    fn any_element(&mut self, name: Value) -> Parsed<Filter> {
+    fn any_element(&mut self, name: Value) -> ParseResult<Filter> {
         self.expect("(")?;
         let (comparison, operand) =
             if self.eat("@") { (self.comparison()?, self.operand()?) } else { self.before_current()? };
         self.expect_spaced(")")?;
-        self.expect("]").map(|()| Filter::Compare(Subject::AnyElement(name), comparison, operand))
+        self.expect("]").map(|()| Filter::Compare(FilterSubject::AnyElement(name), comparison, operand))
     }
 
-    fn comparison(&mut self) -> Parsed<Comparison> {
+    fn comparison(&mut self) -> ParseResult<Comparison> {
         let token = ["==", "!=", "<=", ">=", "<", ">"].into_iter().find(|token| self.eat_spaced(token));
         let token = token.ok_or(Error::InvalidPath)?;
         Ok(Comparison {
@@ -331,7 +331,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn operand(&mut self) -> Parsed<Operand> {
+    fn operand(&mut self) -> ParseResult<Operand> {
         if self.rest.starts_with('$') {
             return self.inner_path().map(Operand::Path);
         }
@@ -351,7 +351,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a `$` path used as a filter operand. Brackets in such a path may contain only numbers and quoted names.
-    fn inner_path(&mut self) -> Parsed<Path> {
+    fn inner_path(&mut self) -> ParseResult<Path> {
         let start = self.rest;
         loop {
             self.take_while(|next| next == '.' || !AFTER_NAME.contains(next));
@@ -371,7 +371,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-fn literal(text: &str) -> Parsed<Value> {
+fn literal(text: &str) -> ParseResult<Value> {
     Value::parse(text.as_bytes()).map_err(|_| Error::InvalidJson)
 }
 

@@ -3,7 +3,7 @@
 
 use super::Error;
 use crate::path::{Budget, Location};
-use crate::value::{Names, Number, Value, View};
+use crate::value::{ShapeBuilder, Number, Value, View};
 
 /// Resolves `location` as a JSON Pointer in a document that has changed since the location was found. Unlike a
 /// location, a pointer does not distinguish the name `"0"` from the index 0.
@@ -60,7 +60,7 @@ pub(super) fn create(
                 *place = Value::EMPTY_OBJECT;
             }
             if place.view().as_object().is_some_and(|object| object.get(token.as_bytes()).is_none()) {
-                let mut names = Names::default();
+                let mut names = ShapeBuilder::default();
                 names.push(token.as_bytes());
                 place.add_members(&names.0, &mut [Value::NULL]);
             }

@@ -1,8 +1,8 @@
 //! Finds the matches of a Valkey path, depth first.
 
 use super::Error;
-use super::syntax::{Comparison, Filter, Operand, Path, Step, Subject};
-use crate::path::{BYTES_PER_STEP, Budget, Edge, Location, MAX_RECURSION, TooComplex, children};
+use super::syntax::{Comparison, Filter, Operand, Path, Step, FilterSubject};
+use crate::path::{BYTES_PER_STEP, Budget, LocationStep, Location, MAX_RECURSION, TooComplex, children};
 use crate::value::{Number, Value, View};
 use foldhash::HashSet;
 
@@ -18,7 +18,7 @@ pub(super) enum SearchMode {
 
 #[derive(Default)]
 pub(super) struct SearchMatches<'a> {
-    pub matches: Vec<(View<'a>, Vec<Edge<'a>>)>,
+    pub matches: Vec<(View<'a>, Vec<LocationStep<'a>>)>,
     /// Each object that lacks the path's final member, paired with that member's name.
     pub missing: Vec<(Location, Value)>,
     /// The error that ended the search, if any. Matches found before the error are kept.
@@ -55,7 +55,7 @@ impl Path {
         purpose: SearchMode,
         budget: &mut Budget,
     ) -> SearchMatches<'a> {
-        let mut search = Search {
+        let mut search = PathEvaluator {
             root,
             purpose,
             is_legacy: self.is_legacy,
@@ -72,14 +72,14 @@ impl Path {
     }
 }
 
-struct Search<'a, 'b> {
+struct PathEvaluator<'a, 'b> {
     root: View<'a>,
     purpose: SearchMode,
     is_legacy: bool,
     budget: &'b mut Budget,
     recursion: usize,
     /// The path from the root to the current value.
-    trail: Vec<Edge<'a>>,
+    trail: Vec<LocationStep<'a>>,
     found: SearchMatches<'a>,
     /// Whether the search has passed a `..`, after which missing members are not created.
     has_descended: bool,
@@ -94,7 +94,7 @@ fn of_branch(result: SearchResult) -> SearchResult {
     result.or_else(|error| if error.ends_search() { Err(error) } else { Ok(()) })
 }
 
-impl<'a> Search<'a, '_> {
+impl<'a> PathEvaluator<'a, '_> {
     fn follow(&mut self, steps: &[Step], value: View<'a>) -> SearchResult {
         self.budget.steps.spend(1)?;
         if self.recursion == MAX_RECURSION {
@@ -117,12 +117,12 @@ impl<'a> Search<'a, '_> {
     fn take(&mut self, step: &Step, rest: &[Step], value: View<'a>) -> SearchResult {
         match (step, value) {
             (Step::Name { name, is_last }, View::Object(_)) => match self.member(value, name)? {
-                Some((name, child)) => self.enter(Edge::Name(name), rest, child),
+                Some((name, child)) => self.enter(LocationStep::Name(name), rest, child),
                 None => self.note_missing(name, *is_last),
             },
             (Step::Names(names), View::Object(_)) => names.iter().try_for_each(|name| {
                 let member = self.member(value, name)?;
-                of_branch(member.map_or(Ok(()), |(name, child)| self.enter(Edge::Name(name), rest, child)))
+                of_branch(member.map_or(Ok(()), |(name, child)| self.enter(LocationStep::Name(name), rest, child)))
             }),
             (Step::Name { .. } | Step::Names(_), _) if self.purpose == SearchMode::Read => Ok(()),
             (Step::Name { .. } | Step::Names(_), _) => Err(Error::MemberOfNonObject),
@@ -200,10 +200,10 @@ impl<'a> Search<'a, '_> {
     fn element(&mut self, array: View<'a>, index: i64, rest: &[Step]) -> SearchResult {
         let index = usize::try_from(index).map_err(|_| Error::OutOfRange)?;
         let element = array.as_array().and_then(|array| array.get(index)).ok_or(Error::OutOfRange)?;
-        self.enter(Edge::Index(index), rest, element)
+        self.enter(LocationStep::Index(index), rest, element)
     }
 
-    fn enter(&mut self, edge: Edge<'a>, steps: &[Step], child: View<'a>) -> SearchResult {
+    fn enter(&mut self, edge: LocationStep<'a>, steps: &[Step], child: View<'a>) -> SearchResult {
         self.trail.push(edge);
         let result = self.follow(steps, child);
         self.trail.pop();
@@ -263,21 +263,21 @@ impl<'a> Search<'a, '_> {
     /// compare.
     fn subjects(
         &mut self,
-        subject: &Subject,
+        subject: &FilterSubject,
         candidate: View<'a>,
         is_element: bool,
     ) -> Result<Vec<View<'a>>, Error> {
         let mut member = |name| Ok::<_, Error>(self.member(candidate, name)?.map(|(_, value)| value));
         let one = match subject {
             // When the filter is applied directly to an object, Valkey compares the member whose name is empty.
-            Subject::Current if !is_element && candidate.as_object().is_some() => member(&"".into())?,
-            Subject::Current => Some(candidate),
-            Subject::Member(name) => member(name)?,
+            FilterSubject::Current if !is_element && candidate.as_object().is_some() => member(&"".into())?,
+            FilterSubject::Current => Some(candidate),
+            FilterSubject::Member(name) => member(name)?,
             _ if !is_element => None,
-            Subject::Element(name, index) => member(name)?
+            FilterSubject::Element(name, index) => member(name)?
                 .and_then(View::as_array)
                 .and_then(|array| array.get(usize::try_from(from_start(*index, array.len())).ok()?)),
-            Subject::AnyElement(name) => {
+            FilterSubject::AnyElement(name) => {
                 return Ok(member(name)?.and_then(View::elements).into_iter().flatten().collect());
             }
         };

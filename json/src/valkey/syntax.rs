@@ -52,11 +52,11 @@ pub(super) enum Filter {
     All(Vec<Filter>),
     /// `@.name`: true if the member exists.
     Has(Value),
-    Compare(Subject, Comparison, Operand),
+    Compare(FilterSubject, Comparison, Operand),
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Subject {
+pub(super) enum FilterSubject {
     /// `@`.
     Current,
     /// `@.name`.

@@ -18,7 +18,7 @@ const INTEGER_LIMIT: f64 = -(i64::MIN as f64);
 /// A write command without its key. Values are kept as unparsed text, because path errors take precedence over value
 /// errors.
 #[derive(Clone, Debug)]
-pub struct Write<'a> {
+pub struct WriteCommand<'a> {
     pub path: &'a [u8],
     pub operation: Operation<'a>,
 }
@@ -40,7 +40,7 @@ pub enum Operation<'a> {
 
 /// Selects the limits for a write, depending on whether it comes from a client or is replayed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Limits {
+pub enum LimitMode {
     OfClients,
     /// For replaying a write that Valkey has already executed. The write must either produce the same result here or
     /// fail.
@@ -63,9 +63,9 @@ pub struct WritePlan {
     pub(super) locations: Vec<Location>,
 }
 
-impl Limits {
+impl LimitMode {
     fn max_depth(self) -> usize {
-        if self == Limits::OfClients { MAX_DEPTH } else { MAX_STORED_DEPTH }
+        if self == LimitMode::OfClients { MAX_DEPTH } else { MAX_STORED_DEPTH }
     }
 
     /// Parses a value that will be stored at nesting level `depth`. As in Valkey, a NUL byte terminates the text.
@@ -83,11 +83,11 @@ impl Limits {
     }
 }
 
-impl Write<'_> {
+impl WriteCommand<'_> {
     /// Computes the write's edits and results without modifying the document.
     ///
     /// Requires: for JSON.SET and JSON.DEL, the path is not the [root](Path::is_root).
-    pub fn plan(&self, root: &Value, limits: Limits, budget: &mut Budget) -> Result<WritePlan, Error> {
+    pub fn plan(&self, root: &Value, limits: LimitMode, budget: &mut Budget) -> Result<WritePlan, Error> {
         let path = Path::parse(self.path);
         let purpose = match self.operation {
             Operation::Set(..) => SearchMode::Set,
@@ -120,7 +120,7 @@ impl WritePlan {
         root: &Value,
         mut missing: Vec<(Location, Value)>,
         (text, mode): (&[u8], SetMode),
-        limits: Limits,
+        limits: LimitMode,
         budget: &mut Budget,
     ) -> Result<(), Error> {
         self.is_prevented = match mode {
@@ -153,7 +153,7 @@ impl WritePlan {
             let mut member = old.map_or(Value::NULL, View::to_value);
             // A name such as `a/1000` creates an array padded with nulls up to that index. Limit the padding even
             // during replay, when the caller's budget is unlimited.
-            let mut limited = (limits == Limits::OfReplay).then(Budget::default);
+            let mut limited = (limits == LimitMode::OfReplay).then(Budget::default);
             pointer::create(&mut member, inner, &new, limited.as_mut().unwrap_or(budget))?;
             self.edits
                 .0
@@ -195,7 +195,7 @@ impl WritePlan {
         &mut self,
         operation: &Operation<'_>,
         values: &[View<'_>],
-        limits: Limits,
+        limits: LimitMode,
     ) -> Result<(), Error> {
         let (applies_to, other_type): (fn(&View<'_>) -> bool, _) = match operation {
             Operation::Add(_) | Operation::Multiply(_) => {
@@ -226,7 +226,7 @@ impl WritePlan {
             self.results.push(result);
         }
         self.edits.0.sort_by(|(left, _), (right, _)| left.change_order(right));
-        if limits == Limits::OfReplay && self.moves_a_changed_array(values) {
+        if limits == LimitMode::OfReplay && self.moves_a_changed_array(values) {
             return Err(Error::Undefined);
         }
         Ok(())

@@ -5,7 +5,7 @@
 //! within one leaf is made in place, and a leaf that has grown keeps some spare capacity. Nodes are split when full and
 //! removed when empty.
 
-use super::block::{self, Block, Size};
+use super::block::{self, Block, ContainerSize};
 use super::packed::PackedType;
 use super::{Node, Value, View};
 use std::ops::Range;
@@ -263,7 +263,7 @@ pub(super) fn memory_bytes(values: &[Value]) -> usize {
 }
 
 /// Applies `change` to a child, and updates the parent's cached size.
-pub(super) fn resized<R>(parent: &mut Size, child: &mut Value, change: impl FnOnce(&mut Value) -> R) -> R {
+pub(super) fn resized<R>(parent: &mut ContainerSize, child: &mut Value, change: impl FnOnce(&mut Value) -> R) -> R {
     let before = child.memory_bytes();
     let result = change(child);
     parent.adjust(before, child.memory_bytes());
@@ -278,7 +278,7 @@ fn leaf(items: &mut [Value], kind: Option<PackedType>) -> Value {
     }
     let inner = memory_bytes(items);
     let items = Block::from_header_and_iter((), items.iter_mut().map(mem::take));
-    Value(Node::Items(items.slice.len() as u8, Size::new(inner + block::bytes(&items)), items))
+    Value(Node::Items(items.slice.len() as u8, ContainerSize::new(inner + block::bytes(&items)), items))
 }
 
 /// Returns the piece length that splits `len` items evenly into as few pieces as possible, each at most `max` long.
@@ -311,7 +311,7 @@ fn branch(mut parts: Vec<BranchChild>) -> Value {
         bytes += part.array.memory_bytes();
         part.end = end;
     }
-    Value(Node::Branch(Size::new(bytes), Arc::new(parts)))
+    Value(Node::Branch(ContainerSize::new(bytes), Arc::new(parts)))
 }
 
 /// Returns the size of a branch node in bytes, excluding its children.

@@ -11,13 +11,13 @@ pub(super) const OVERHEAD_BYTES: usize = 16;
 
 /// The size of a container in bytes, including its contents. Uses 48 bits, to fit next to a value's tag and pointer.
 #[derive(Clone, Copy)]
-pub(super) struct Size([u16; 3]);
+pub(super) struct ContainerSize([u16; 3]);
 
-impl Size {
+impl ContainerSize {
     #[inline]
-    pub(super) fn new(bytes: usize) -> Size {
+    pub(super) fn new(bytes: usize) -> ContainerSize {
         let bytes = bytes.min((1 << 48) - 1);
-        Size([bytes as u16, (bytes >> 16) as u16, (bytes >> 32) as u16])
+        ContainerSize([bytes as u16, (bytes >> 16) as u16, (bytes >> 32) as u16])
     }
 
     #[inline]
@@ -28,7 +28,7 @@ impl Size {
 
     /// Updates the total after one part changed from `before` to `after` bytes.
     pub(super) fn adjust(&mut self, before: usize, after: usize) {
-        *self = Size::new((self.get() + after).saturating_sub(before));
+        *self = ContainerSize::new((self.get() + after).saturating_sub(before));
     }
 }
 

@@ -10,7 +10,7 @@ use triomphe::Arc;
 const MAX_SHARED_BYTES: usize = 64;
 
 /// Decides which blocks [`Value::defragment`] moves, and when it stops.
-pub trait BlockMover {
+pub trait DefragPolicy {
     /// Returns whether the block that contains `content` should be reallocated to reduce fragmentation.
     fn must_move<T>(&mut self, content: &T, block_bytes: usize) -> bool;
 
@@ -78,7 +78,7 @@ impl Value {
     ///
     /// A position is the total [size in bytes](Value::memory_bytes) of all preceding values, so finished subtrees can
     /// be skipped without visiting them. Pass 0 as `from` on the first call.
-    pub fn defragment(&mut self, mover: &mut impl BlockMover, from: usize) -> Option<usize> {
+    pub fn defragment(&mut self, mover: &mut impl DefragPolicy, from: usize) -> Option<usize> {
         if from == 0 {
             self.move_own_blocks(mover);
         }
@@ -100,7 +100,7 @@ impl Value {
         }
     }
 
-    fn move_own_blocks(&mut self, mover: &mut impl BlockMover) {
+    fn move_own_blocks(&mut self, mover: &mut impl DefragPolicy) {
         match &mut self.0 {
             Node::Text(block) | Node::Growing(_, block) | Node::Packed(.., block) => move_block(block, mover),
             Node::Items(.., block) => move_block(block, mover),
@@ -126,7 +126,7 @@ impl Value {
 
 fn defragment_all<'a>(
     children: impl IntoIterator<Item = &'a mut Value>,
-    mover: &mut impl BlockMover,
+    mover: &mut impl DefragPolicy,
     from: usize,
 ) -> Option<usize> {
     // Children start at position 1, because position 0 refers to the parent.
@@ -146,7 +146,7 @@ fn defragment_all<'a>(
     None
 }
 
-fn move_block<H: Clone, T: Clone>(block: &mut Block<H, T>, mover: &mut impl BlockMover) {
+fn move_block<H: Clone, T: Clone>(block: &mut Block<H, T>, mover: &mut impl DefragPolicy) {
     if block::is_unique(block)
         && block.slice.first().is_some_and(|first| mover.must_move(first, block::bytes(block)))
     {
@@ -154,7 +154,7 @@ fn move_block<H: Clone, T: Clone>(block: &mut Block<H, T>, mover: &mut impl Bloc
     }
 }
 
-fn move_vec<T: Clone>(items: &mut Arc<Vec<T>>, mover: &mut impl BlockMover) {
+fn move_vec<T: Clone>(items: &mut Arc<Vec<T>>, mover: &mut impl DefragPolicy) {
     if items.is_unique()
         && (mover.must_move(&**items, size_of::<Vec<T>>())
             || items.first().is_some_and(|first| mover.must_move(first, size_of_val(&items[..]))))

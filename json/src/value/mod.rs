@@ -2,7 +2,7 @@
 //! change copies only the shared blocks between the root and the changed value.
 
 mod block;
-mod recent;
+mod intern;
 mod number;
 mod packed;
 mod array;
@@ -13,15 +13,15 @@ mod view;
 mod memory;
 
 pub use array::{Array, Elements};
-pub use memory::BlockMover;
+pub use memory::DefragPolicy;
 pub use number::{ArithmeticError, Number, Operator};
 pub use object::{Members, Object};
 pub use packed::FloatType;
 pub(crate) use packed::PackedType;
-pub(crate) use shape::Names;
+pub(crate) use shape::ShapeBuilder;
 pub use view::View;
 
-use block::{Block, Size};
+use block::{Block, ContainerSize};
 use std::fmt;
 use triomphe::Arc;
 
@@ -51,21 +51,21 @@ enum Node {
     Text(Block<(), u8>),
     /// A long string that has been appended to. The first field is its length, and the rest of the block is spare
     /// capacity.
-    Growing(Size, Block<(), u8>),
+    Growing(ContainerSize, Block<(), u8>),
     EmptyArray,
     /// A short array, or one leaf of a long array. The first field is the element count, and the rest of the block is
     /// spare capacity.
-    Items(u8, Size, Block<(), Value>),
+    Items(u8, ContainerSize, Block<(), Value>),
     /// Like `Items`, but stores numbers of a single type as raw bytes.
     Packed(packed::PackedType, u16, Block<(), u8>),
     /// A branch node in the tree that represents a long array.
-    Branch(Size, Arc<Vec<array::BranchChild>>),
+    Branch(ContainerSize, Arc<Vec<array::BranchChild>>),
     EmptyObject,
     /// A small object. The first field is the member count. The names are in a separate block, which objects with the
     /// same names can share.
-    Record(u8, Size, Block<shape::Shape, Value>),
+    Record(u8, ContainerSize, Block<shape::Shape, Value>),
     /// An object with too many members, or too long a member name, for `Record`.
-    WideObject(Size, Arc<wide::WideObject>),
+    WideObject(ContainerSize, Arc<wide::WideObject>),
 }
 
 impl Value {
@@ -77,7 +77,7 @@ impl Value {
     #[inline]
     pub(crate) fn from_utf8(text: &[u8]) -> Value {
         if text.len() > MAX_SHORT_BYTES {
-            return Value(Node::Text(recent::text(text)));
+            return Value(Node::Text(intern::text(text)));
         }
         let mut bytes = [0; MAX_SHORT_BYTES];
         bytes[..text.len()].copy_from_slice(text);
@@ -129,7 +129,7 @@ impl Value {
         match &mut self.0 {
             Node::Growing(size, block) if len <= block.slice.len() && block::is_unique(block) => {
                 block::modify(block, |bytes| bytes[old_len..len].copy_from_slice(suffix.as_bytes()));
-                *size = Size::new(len);
+                *size = ContainerSize::new(len);
             }
             _ => *self = self.joined(suffix)?,
         }
@@ -144,7 +144,7 @@ impl Value {
             return Some(Value::from_utf8(&[text, suffix.as_bytes()].concat()));
         }
         let bytes = [text, suffix.as_bytes(), &vec![0; len / 8]].concat();
-        Some(Value(Node::Growing(Size::new(len), Block::from_header_and_slice((), &bytes))))
+        Some(Value(Node::Growing(ContainerSize::new(len), Block::from_header_and_slice((), &bytes))))
     }
 
     /// Returns the size of all blocks, including shared ones, in constant time.

@@ -2,8 +2,8 @@
 //! vacated position.
 
 use super::array::{self, Array, Elements};
-use super::block::{self, Block, Size};
-use super::shape::{self, NameIter, Names, Shape};
+use super::block::{self, Block, ContainerSize};
+use super::shape::{self, NameIter, ShapeBuilder, Shape};
 use super::wide::{self, WideObject};
 use super::{Node, Value, View};
 use std::{mem, slice};
@@ -101,7 +101,7 @@ impl<'a> Iterator for Members<'a> {
 }
 
 impl Value {
-    /// Creates an object from encoded [`Names`], moving the values out of `values` and leaving nulls behind. If a name
+    /// Creates an object from encoded [`ShapeBuilder`], moving the values out of `values` and leaving nulls behind. If a name
     /// is repeated, the last value wins.
     pub(crate) fn object(names: &[u8], values: &mut [Value]) -> Value {
         if values.is_empty() {
@@ -118,7 +118,7 @@ impl Value {
         }
         let mut names: Vec<_> = names.into_iter().map(Value::from_utf8).collect();
         let wide = WideObject { names: Value::array(&mut names), values: Value::array(&mut values), table };
-        Value(Node::WideObject(Size::new(wide.memory_bytes()), Arc::new(wide)))
+        Value(Node::WideObject(ContainerSize::new(wide.memory_bytes()), Arc::new(wide)))
     }
 
     /// Creates an object. If a name is repeated, the last value wins.
@@ -219,8 +219,8 @@ impl Value {
     }
 }
 
-fn list(names: Vec<&[u8]>) -> Names {
-    let mut list = Names::default();
+fn list(names: Vec<&[u8]>) -> ShapeBuilder {
+    let mut list = ShapeBuilder::default();
     names.into_iter().for_each(|name| list.push(name));
     list
 }
@@ -229,7 +229,7 @@ fn list(names: Vec<&[u8]>) -> Names {
 fn record(shape: Shape, values: &mut [Value]) -> Value {
     let inner = array::memory_bytes(values);
     let record = Block::from_header_and_iter(shape, values.iter_mut().map(mem::take));
-    Value(Node::Record(values.len() as u8, Size::new(inner + own_bytes(&record)), record))
+    Value(Node::Record(values.len() as u8, ContainerSize::new(inner + own_bytes(&record)), record))
 }
 
 /// Returns the size in bytes of an object's value block and name block, excluding allocations owned by the values.
@@ -239,11 +239,11 @@ fn own_bytes(record: &Block<Shape, Value>) -> usize {
 }
 
 fn change_wide<R>(
-    size: &mut Size,
+    size: &mut ContainerSize,
     wide: &mut Arc<WideObject>,
     change: impl FnOnce(&mut WideObject) -> R,
 ) -> R {
     let result = change(Arc::make_mut(wide));
-    *size = Size::new(wide.memory_bytes());
+    *size = ContainerSize::new(wide.memory_bytes());
     result
 }

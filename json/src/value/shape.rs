@@ -1,21 +1,21 @@
 //! `Shape`: an object's member names in one block, each prefixed with a length byte.
 
 use super::block::Block;
-use super::recent;
+use super::intern;
 
 pub(super) type Shape = Block<(), u8>;
 
 /// Maximum number of names in a shape, kept small because lookup is a linear search.
 pub(super) const MAX_NAMES: usize = 254;
-/// The length byte that marks a long name, whose actual length is in the next 8 bytes. Long names occur in `Names`, but
+/// The length byte that marks a long name, whose actual length is in the next 8 bytes. Long names occur in `ShapeBuilder`, but
 /// never in a shape.
 const LONG: u8 = u8::MAX;
 
 /// A growable list of member names, each prefixed with its length.
 #[derive(Default)]
-pub(crate) struct Names(pub Vec<u8>);
+pub(crate) struct ShapeBuilder(pub Vec<u8>);
 
-impl Names {
+impl ShapeBuilder {
     #[inline]
     pub(crate) fn push(&mut self, name: &[u8]) {
         if name.len() < usize::from(LONG) {
@@ -28,7 +28,7 @@ impl Names {
     }
 }
 
-/// An iterator over the names encoded in [`Names`] or in a shape.
+/// An iterator over the names encoded in [`ShapeBuilder`] or in a shape.
 #[derive(Clone)]
 pub(super) struct NameIter<'a>(pub &'a [u8]);
 
@@ -54,7 +54,7 @@ pub(super) fn shape(names: &[u8], count: usize) -> Option<Shape> {
     if count > MAX_NAMES {
         return None;
     }
-    recent::names(names, || {
+    intern::names(names, || {
         let mut sorted: Vec<_> = NameIter(names).collect();
         sorted.sort_unstable_by_key(|name| (name.len(), *name));
         are_short(names) && sorted.windows(2).all(|two| two[0] != two[1])
@@ -77,7 +77,7 @@ pub(super) fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8]
 ///
 /// Requires: the names are [short](are_short) and not already in `shape`.
 pub(super) fn extended(shape: &Shape, names: &[u8]) -> Shape {
-    recent::valid_names(&[&shape.slice, names].concat())
+    intern::valid_names(&[&shape.slice, names].concat())
 }
 
 /// Returns a copy of `shape` with the name at `position` removed and the last name moved into its place.
@@ -86,5 +86,5 @@ pub(super) fn swap_removed(shape: &Shape, position: usize) -> Shape {
     let removed_bytes = names.nth(position).map_or(0, |name| 1 + name.len());
     let (before, after) = (&shape.slice[..shape.slice.len() - names.0.len() - removed_bytes], names.0);
     let (between, last) = after.split_at(after.len() - names.last().map_or(0, |name| 1 + name.len()));
-    recent::valid_names(&[before, last, between].concat())
+    intern::valid_names(&[before, last, between].concat())
 }

@@ -12,25 +12,25 @@ const GROUP: usize = crate::partitions::PER_THREAD;
 /// One partition's lock and data, aligned to a cache line to avoid false sharing.
 #[derive(Default)]
 #[repr(align(64))]
-struct Cell(Mutex<SlotData>);
+struct PartitionCell(Mutex<SlotData>);
 
-const _: () = assert!(size_of::<Cell>() == 64);
+const _: () = assert!(size_of::<PartitionCell>() == 64);
 
-type Group = OnceLock<Box<[Cell; GROUP]>>;
+type CellGroup = OnceLock<Box<[PartitionCell; GROUP]>>;
 
 /// All cells of a database. Cells are not freed while the database exists, because threads look them up without holding
 /// a lock.
 #[derive(Default)]
-pub(super) struct Cells {
+pub(super) struct PartitionCells {
     /// The cells, if they were allocated up front. Empty if `groups` is used instead.
-    all: Box<[Cell]>,
+    all: Box<[PartitionCell]>,
     /// Groups of cells, each allocated on first use.
-    groups: OnceLock<Box<[Group]>>,
+    groups: OnceLock<Box<[CellGroup]>>,
 }
 
-impl Cells {
-    pub(super) fn allocated(count: usize) -> Cells {
-        Cells { all: (0..count).map(|_| Cell::default()).collect(), groups: OnceLock::new() }
+impl PartitionCells {
+    pub(super) fn allocated(count: usize) -> PartitionCells {
+        PartitionCells { all: (0..count).map(|_| PartitionCell::default()).collect(), groups: OnceLock::new() }
     }
 
     /// Returns a cell, if it is allocated.
@@ -42,10 +42,10 @@ impl Cells {
         }
     }
 
-    /// Allocates cell `index` after [`Cells::get`] returned `None`. `count` is the total number of cells.
+    /// Allocates cell `index` after [`PartitionCells::get`] returned `None`. `count` is the total number of cells.
     #[cold]
     pub(super) fn allocate(&self, index: usize, count: usize) -> &Mutex<SlotData> {
-        let groups = self.groups.get_or_init(|| (0..count / GROUP).map(|_| Group::new()).collect());
+        let groups = self.groups.get_or_init(|| (0..count / GROUP).map(|_| CellGroup::new()).collect());
         &groups[index / GROUP].get_or_init(Box::default)[index % GROUP].0
     }
 }

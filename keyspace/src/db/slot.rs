@@ -1,5 +1,5 @@
 //! `SlotData`: the keys of one slot in one database. Outside cluster mode, all slots of a
-//! [partition](crate::Partitions) share one `SlotData`.
+//! [partition](crate::PartitionLayout) share one `SlotData`.
 //!
 //! ```text
 //!  a cell, one cache line
@@ -14,16 +14,16 @@
 mod expiring;
 mod timed;
 
-pub use timed::TimedMut;
+pub use timed::ExpiringFieldsMut;
 
 use std::collections::BTreeSet;
 use std::mem;
 use std::ops::{Bound, Range};
 
-use protocol::{Module, Modules};
+use protocol::{Module, ModuleSet};
 
 use crate::compressor::Compression;
-use crate::db::snapshot::{Change, EVERYTHING, IncrementalSave, StepLimit};
+use crate::db::snapshot::{KeyChangeKind, EVERYTHING, IncrementalSave, StepLimit};
 use crate::defragmenter::{Defragmenter, ResumePoint, is_name_sparse};
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
@@ -71,7 +71,7 @@ struct SlotExtras {
     /// The keys of [extended streams](StreamValue::is_extended). May include stale keys, which are removed lazily.
     streams: BTreeSet<Box<[u8]>>,
     /// The modules whose types may occur in this slot. [`SlotData::first_of_module`] removes stale entries.
-    modules: Modules,
+    modules: ModuleSet,
 }
 
 impl SlotExtras {
@@ -121,11 +121,11 @@ impl SlotData {
 
     #[inline]
     pub fn get_mut(&mut self, key: &[u8]) -> Option<EntryMut<'_>> {
-        self.get_for(key, Change::InPlace)
+        self.get_for(key, KeyChangeKind::InPlace)
     }
 
     #[inline]
-    fn get_for(&mut self, key: &[u8], change: Change) -> Option<EntryMut<'_>> {
+    fn get_for(&mut self, key: &[u8], change: KeyChangeKind) -> Option<EntryMut<'_>> {
         let hash = hash(key);
         self.before_change(hash, key, change);
         let entry = self.table.find_mut(hash, key)?;
@@ -159,7 +159,7 @@ impl SlotData {
         expire_at_ms: Option<i64>,
     ) -> (EntryMut<'_>, OldValue) {
         let hash = hash(key);
-        self.before_change(hash, key, Change::Replacement);
+        self.before_change(hash, key, KeyChangeKind::Replacement);
         if self.has_timed() {
             self.forget_timed(hash, key);
         }
@@ -189,7 +189,7 @@ impl SlotData {
         value: impl FnOnce() -> NewValue<'v>,
     ) -> (EntryMut<'_>, bool) {
         let hash = hash(key);
-        self.before_change(hash, key, Change::InPlaceOrCreation);
+        self.before_change(hash, key, KeyChangeKind::InPlaceOrCreation);
         let make = || {
             let value = value();
             note_module(&mut self.extras, module_of(&value));
@@ -202,7 +202,7 @@ impl SlotData {
     /// Inserts an entry, for example for RENAME or RESTORE. Returns the previous entry for that key, if any.
     pub fn insert_entry(&mut self, entry: Entry) -> Option<Entry> {
         let hash = hash(entry.key());
-        self.before_change(hash, entry.key(), Change::Replacement);
+        self.before_change(hash, entry.key(), KeyChangeKind::Replacement);
         if self.has_timed() {
             self.forget_timed(hash, entry.key());
         }
@@ -223,7 +223,7 @@ impl SlotData {
 
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         let hash = hash(key);
-        self.before_change(hash, key, Change::Removal);
+        self.before_change(hash, key, KeyChangeKind::Removal);
         if self.has_timed() {
             self.forget_timed(hash, key);
         }
@@ -231,7 +231,7 @@ impl SlotData {
         self.expires -= removed.expire_at_ms().is_some() as u32;
         if let Some(extras) = &mut self.extras {
             if self.table.is_empty() {
-                extras.modules = Modules::NONE;
+                extras.modules = ModuleSet::NONE;
                 self.trim();
             }
             self.drop_outgrown_marks();
@@ -241,7 +241,7 @@ impl SlotData {
 
     /// Sets the expiry in milliseconds since the Unix epoch. Returns false if the key does not exist.
     pub fn set_expire(&mut self, key: &[u8], at_ms: Option<i64>) -> bool {
-        self.get_for(key, Change::Expiry).map(|mut entry| entry.set_expire(at_ms)).is_some()
+        self.get_for(key, KeyChangeKind::Expiry).map(|mut entry| entry.set_expire(at_ms)).is_some()
     }
 
     /// See [`Table::scan`].
@@ -344,7 +344,7 @@ impl SlotData {
             extras.expiring = None;
             (extras.timed, extras.timed_sets) = (Deadlines::default(), 0);
             extras.streams.clear();
-            extras.modules = Modules::NONE;
+            extras.modules = ModuleSet::NONE;
             self.trim();
         }
         mem::take(&mut self.table)
@@ -546,7 +546,7 @@ impl SlotData {
     /// Lets running snapshots preserve the current state of `key`. Must be called before any key is changed, inserted
     /// or deleted.
     #[inline]
-    fn before_change(&mut self, hash: u64, key: &[u8], change: Change) {
+    fn before_change(&mut self, hash: u64, key: &[u8], change: KeyChangeKind) {
         if self
             .extras
             .as_ref()
@@ -557,7 +557,7 @@ impl SlotData {
     }
 
     #[cold]
-    fn save_before_change(&mut self, hash: u64, key: &[u8], change: Change) {
+    fn save_before_change(&mut self, hash: u64, key: &[u8], change: KeyChangeKind) {
         let Some(extras) = &mut self.extras else { return };
         for save in [&mut extras.incremental_save, &mut extras.single_slot_save] {
             save.take_if(|save| save.before_change(&self.table, hash, key, change));

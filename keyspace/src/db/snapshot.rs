@@ -52,7 +52,7 @@ pub trait SlotSaver: Send + Sync {
     /// Saves `entries`. The slot is locked, so implementations should be fast: encode small values, and clone
     /// references to large ones. Each key is passed at most once, but a large slot takes several calls. If `change` is
     /// `Some`, a command triggered the save and is about to make that change to the key.
-    fn save(&self, db: usize, slot: Slot, change: Option<Change>, entries: &mut dyn Iterator<Item = &Entry>);
+    fn save(&self, db: usize, slot: Slot, change: Option<KeyChangeKind>, entries: &mut dyn Iterator<Item = &Entry>);
 
     /// Takes ownership of the keys of a slot that was flushed during the snapshot. The saver must call
     /// [`FlushedSlot::step`] until it returns true.
@@ -68,7 +68,7 @@ pub struct SnapshotId(u32);
 
 /// The state of the running snapshot.
 #[derive(Default)]
-pub struct Snapshots {
+pub struct SnapshotState {
     /// The ID of the running snapshot, or 0 if there is none.
     epoch: AtomicU32,
     last: AtomicU32,
@@ -200,7 +200,7 @@ impl Keyspace {
     }
 }
 
-impl Snapshots {
+impl SnapshotState {
     #[inline]
     pub(crate) fn running(&self) -> Option<u32> {
         // Relaxed ordering is sufficient: a snapshot begins under exclusive access, which already synchronizes the
@@ -236,7 +236,7 @@ impl Snapshots {
 
 /// What a command is about to do with a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Change {
+pub enum KeyChangeKind {
     Expiry,
     InPlace,
     InPlaceOrCreation,
@@ -349,7 +349,7 @@ impl IncrementalSave {
         saver: &dyn SlotSaver,
         entry: &Entry,
         mark: Option<ChangeMark>,
-        change: Option<Change>,
+        change: Option<KeyChangeKind>,
     ) {
         let old = match mark {
             None => entry,
@@ -366,15 +366,15 @@ impl IncrementalSave {
         table: &Table<Entry>,
         key_hash: u64,
         key: &[u8],
-        change: Change,
+        change: KeyChangeKind,
     ) -> bool {
         let Some(saver) = self.saver.upgrade() else { return true };
         if position(key_hash) < self.cursor {
             return false;
         }
         let (mark, entry) = (self.marks.get(key_hash), table.find(key_hash, key));
-        let may_create = matches!(change, Change::InPlaceOrCreation | Change::Replacement);
-        if entry.is_none() && !may_create || mark == Some(ChangeMark::Saved) && change != Change::Removal {
+        let may_create = matches!(change, KeyChangeKind::InPlaceOrCreation | KeyChangeKind::Replacement);
+        if entry.is_none() && !may_create || mark == Some(ChangeMark::Saved) && change != KeyChangeKind::Removal {
             return false;
         }
         let mut is_alone = true;
@@ -383,18 +383,18 @@ impl IncrementalSave {
             is_alone = false;
         }
         let next = match entry {
-            Some(entry) if is_alone && change == Change::Expiry => {
+            Some(entry) if is_alone && change == KeyChangeKind::Expiry => {
                 mark.or(Some(ChangeMark::OldExpiry(entry.expire_at_ms().map(i64::to_ne_bytes))))
             }
             Some(entry) => {
                 self.save_key(&*saver, entry, mark, Some(change));
-                (!is_alone || change != Change::Removal).then_some(ChangeMark::Saved)
+                (!is_alone || change != KeyChangeKind::Removal).then_some(ChangeMark::Saved)
             }
             None => Some(ChangeMark::Saved),
         };
         self.set_mark(&*saver, key_hash, next);
         // The walk skips empty slots, so finish the save here if the last key is being removed.
-        change == Change::Removal && table.len() == 1
+        change == KeyChangeKind::Removal && table.len() == 1
     }
 
     /// Transfers ownership of the table to the snapshot. Returns the table if the snapshot has ended.

@@ -80,7 +80,7 @@ pub(super) enum StoredValue<'a, O> {
 }
 
 /// The decoded fields of a block. Reads of fields that the caller ignores are optimized away.
-pub(super) struct Parts<'a> {
+pub(super) struct BlockFields<'a> {
     pub access: u32,
     pub expire_at_ms: Option<i64>,
     pub key: &'a [u8],
@@ -88,14 +88,14 @@ pub(super) struct Parts<'a> {
 }
 
 /// The fields of a block that can be modified without changing its layout.
-pub(super) struct PartsMut<'a> {
+pub(super) struct BlockFieldsMut<'a> {
     header: &'a mut Header,
     pub expire_at_ms: Option<&'a mut i64>,
     /// The object, if the value is stored as one. The inner `Option` lets the caller take ownership of it.
     pub object: Option<&'a mut Option<SharedObject>>,
 }
 
-impl PartsMut<'_> {
+impl BlockFieldsMut<'_> {
     #[inline(always)]
     pub(super) fn set_access(self, access: u32) {
         self.header.set_access(access);
@@ -178,7 +178,7 @@ impl Block {
     }
 
     #[inline(always)]
-    pub(super) fn parts(&self) -> Parts<'_> {
+    pub(super) fn parts(&self) -> BlockFields<'_> {
         let shape = self.shape();
         // SAFETY: by the module invariant, every field in `shape` is initialized. None changes while `self` is
         // borrowed.
@@ -191,7 +191,7 @@ impl Block {
                 let bytes = slice::from_raw_parts(self.at(shape.string_at()), shape.string_len);
                 StoredValue::String { bytes, tag: shape.flags >> TAG_SHIFT }
             };
-            Parts {
+            BlockFields {
                 access: (*self.at::<Header>(0)).access(),
                 expire_at_ms: shape.has(EXPIRES).then(|| *self.at(shape.expire_at())),
                 key: slice::from_raw_parts(self.at(shape.key_at()), shape.key_len),
@@ -201,11 +201,11 @@ impl Block {
     }
 
     #[inline(always)]
-    pub(super) fn parts_mut(&mut self) -> PartsMut<'_> {
+    pub(super) fn parts_mut(&mut self) -> BlockFieldsMut<'_> {
         let shape = self.shape();
         // SAFETY: as in `parts`. The parts do not overlap, and `self` is borrowed mutably.
         unsafe {
-            PartsMut {
+            BlockFieldsMut {
                 header: &mut *self.at(0),
                 expire_at_ms: shape.has(EXPIRES).then(|| &mut *self.at(shape.expire_at())),
                 object: shape.has(OBJECT).then(|| &mut *self.at(shape.word_at())),
@@ -223,7 +223,7 @@ impl Block {
     fn release_string(&self) {
         #[inline(never)]
         fn release(block: &Block) {
-            if let Parts { key, value: StoredValue::String { bytes, .. }, .. } = block.parts() {
+            if let BlockFields { key, value: StoredValue::String { bytes, .. }, .. } = block.parts() {
                 let string = Compressed(bytes);
                 string.release(super::saved_inline_bytes(string, key.len(), block.has_expiry()));
             }

@@ -6,7 +6,7 @@ use protocol::Slot;
 
 use super::{EvictionConfig, Evictor, Policy};
 use crate::access::{LfuConfig, lfu_with, lru};
-use crate::{Keyspace, NewValue, Partitions};
+use crate::{Keyspace, NewValue, PartitionLayout};
 
 const START_MS: i64 = 1_700_000_000_000;
 const KEYS: usize = 2_000;
@@ -81,7 +81,7 @@ struct Balas<'s> {
 impl Balas<'_> {
     fn new(scenario: &Scenario) -> Balas<'_> {
         let partitions =
-            if scenario.is_cluster { Partitions::PER_SLOT } else { Partitions::standalone(16, 1) };
+            if scenario.is_cluster { PartitionLayout::PER_SLOT } else { PartitionLayout::standalone(16, 1) };
         Balas { scenario, keyspace: Keyspace::with_partitions(4, partitions), evictor: Evictor::default() }
     }
 }

@@ -15,7 +15,7 @@ use std::ops::Range;
 
 use protocol::Slot;
 
-use super::NoVictim;
+use super::NoVictimReason;
 use crate::db::Db;
 use crate::entry::Entry;
 use crate::key_counts::VisibleKeyCounts;
@@ -83,7 +83,7 @@ impl SampleCursor {
         wanted: usize,
         gives_up: &dyn Fn() -> bool,
         mut visit: impl FnMut(Slot, &Entry),
-    ) -> Result<(), NoVictim> {
+    ) -> Result<(), NoVictimReason> {
         let EvictableKeys { db, keys, only_expiring, .. } = population;
         let (steps, step_keys) =
             if keys <= wanted { (1, keys) } else { (wanted.div_ceil(STEP_KEYS), STEP_KEYS) };
@@ -96,7 +96,7 @@ impl SampleCursor {
         db.prefetch_slots(&places);
         db.prefetch_in_slots(&places, 1, |data, ranks| data.sample_address(only_expiring, ranks));
         for (slot, ranks) in places {
-            let mut guard = db.lock_unless(slot, gives_up).ok_or(NoVictim::GaveUp)?;
+            let mut guard = db.lock_unless(slot, gives_up).ok_or(NoVictimReason::GaveUp)?;
             guard.sample(only_expiring, &ranks, |entry| visit(slot, entry));
         }
         Ok(())

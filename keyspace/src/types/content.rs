@@ -12,7 +12,7 @@ use super::object::Object;
 use super::stream::{self, StreamId};
 
 /// One item of a value. Members and fields are visited in unspecified order, and all other items in sequence.
-pub enum Content<'a> {
+pub enum ContentItem<'a> {
     /// A whole string.
     String(&'a [u8]),
     /// The next piece of an opaque value, such as a Bloom filter.
@@ -33,36 +33,36 @@ pub enum Content<'a> {
 
 impl Object {
     /// Calls `visit` for each item. The consumer groups and counters of a stream are not included.
-    pub fn visit_content(&self, mut visit: impl FnMut(Content<'_>)) {
+    pub fn visit_content(&self, mut visit: impl FnMut(ContentItem<'_>)) {
         match self {
-            Object::String(string) => visit(Content::String(&string.to_bytes())),
+            Object::String(string) => visit(ContentItem::String(&string.to_bytes())),
             Object::List(list) => {
-                list.visit(0..list.len(), End::Head, |element| visit(Content::ListElement(element)));
+                list.visit(0..list.len(), End::Head, |element| visit(ContentItem::ListElement(element)));
             }
             Object::Set(set) => match set.timed_fields() {
                 Some(timed) => {
                     for Field { name, expires_at_ms, .. } in timed.fields() {
-                        visit(Content::Member { name, expires_at_ms });
+                        visit(ContentItem::Member { name, expires_at_ms });
                     }
                 }
-                None => set.iter().for_each(|name| visit(Content::Member { name, expires_at_ms: None })),
+                None => set.iter().for_each(|name| visit(ContentItem::Member { name, expires_at_ms: None })),
             },
             Object::ZSet(zset) => {
-                zset.iter().for_each(|(name, score)| visit(Content::ScoredMember { name, score }))
+                zset.iter().for_each(|(name, score)| visit(ContentItem::ScoredMember { name, score }))
             }
-            Object::Hash(hash) => hash.fields().for_each(|field| visit(Content::Field(field))),
+            Object::Hash(hash) => hash.fields().for_each(|field| visit(ContentItem::Field(field))),
             Object::Stream(stream) => {
                 stream
                     .range(StreamId::MIN, StreamId::MAX)
-                    .for_each(|entry| visit(Content::StreamEntry(entry)));
+                    .for_each(|entry| visit(ContentItem::StreamEntry(entry)));
             }
             Object::Bloom(filter) => {
-                visit(Content::Bytes(&filter.header()));
+                visit(ContentItem::Bytes(&filter.header()));
                 for layer in filter.layers() {
-                    layer.bitmap().parts_from(0).for_each(|part| visit(Content::Bytes(&part)));
+                    layer.bitmap().parts_from(0).for_each(|part| visit(ContentItem::Bytes(&part)));
                 }
             }
-            Object::Json(document) => visit(Content::Json(document)),
+            Object::Json(document) => visit(ContentItem::Json(document)),
         }
     }
 }

@@ -146,7 +146,7 @@ impl Listpack {
         Listpack { bytes: bytes.into() }
     }
 
-    /// Creates a listpack from untrusted bytes, validating them first. Accepts both `Backlens` formats.
+    /// Creates a listpack from untrusted bytes, validating them first. Accepts both `BacklenEncoding` formats.
     pub fn from_bytes(mut bytes: Vec<u8>) -> Result<Self, Corrupt> {
         if let Err(error) = Self::validate(&bytes) {
             bytes = with_long_backlens(&bytes).ok_or(error)?;
@@ -702,21 +702,21 @@ fn is_ambiguous_len(encoded_len: usize) -> bool {
 
 /// How the backlen of an [ambiguous](is_ambiguous) element is encoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Backlens {
+pub enum BacklenEncoding {
     /// With a leading zero byte, as in Redis 7. A [`Listpack`] always uses this format in memory.
     Long,
     /// Without the leading zero, as written since Redis 8.8 and Valkey 9.1.
     Short,
 }
 
-impl Backlens {
+impl BacklenEncoding {
     /// Detects the backlen format of an untrusted listpack. Returns `None` if it has no ambiguous element.
-    pub fn of(bytes: &[u8]) -> Option<Backlens> {
+    pub fn of(bytes: &[u8]) -> Option<BacklenEncoding> {
         let mut rest = bytes.get(HEADER_LEN..)?;
         while rest.len() > 1 {
             let len = encoded_len(rest)?;
             if is_ambiguous_len(len) {
-                return Some(if *rest.get(len)? == 0 { Backlens::Long } else { Backlens::Short });
+                return Some(if *rest.get(len)? == 0 { BacklenEncoding::Long } else { BacklenEncoding::Short });
             }
             rest = rest.get(len + backlen_len(len)..)?;
         }
@@ -730,8 +730,8 @@ impl Listpack {
     }
 
     /// Like [`Listpack::as_bytes`], but with the given backlen format.
-    pub fn to_bytes_with(&self, backlens: Backlens) -> Cow<'_, [u8]> {
-        if backlens == Backlens::Long || !self.has_ambiguous_element() {
+    pub fn to_bytes_with(&self, backlens: BacklenEncoding) -> Cow<'_, [u8]> {
+        if backlens == BacklenEncoding::Long || !self.has_ambiguous_element() {
             return Cow::Borrowed(&self.bytes);
         }
         let (mut out, mut at) = (self.bytes[..HEADER_LEN].to_vec(), HEADER_LEN);
@@ -878,7 +878,7 @@ fn validate_entry(bytes: &[u8], at: usize) -> Option<usize> {
     (stated == expected).then_some(backlen_at + stated.len())
 }
 
-/// Converts an untrusted listpack from `Backlens::Short` to `Backlens::Long`. Redis 8.8 and Valkey 9.1 omit the
+/// Converts an untrusted listpack from `BacklenEncoding::Short` to `BacklenEncoding::Long`. Redis 8.8 and Valkey 9.1 omit the
 /// backlen's leading zero for lengths that fall exactly on one of the off-by-one thresholds in [`backlen_len`].
 #[cold]
 fn with_long_backlens(bytes: &[u8]) -> Option<Vec<u8>> {

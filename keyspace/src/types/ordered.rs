@@ -44,7 +44,7 @@ struct Child<K, V> {
 
 /// What an insertion does if its key exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum IfPresent {
+enum DuplicateKeyPolicy {
     Replace,
     Repeat,
 }
@@ -236,15 +236,15 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
 
     /// Sets the value of a key. Returns the value that it replaces.
     pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        self.put((key, value), IfPresent::Replace)
+        self.put((key, value), DuplicateKeyPolicy::Replace)
     }
 
     /// Adds an item, even if others have the same key.
     pub(super) fn add(&mut self, key: K, value: V) {
-        self.put((key, value), IfPresent::Repeat);
+        self.put((key, value), DuplicateKeyPolicy::Repeat);
     }
 
-    fn put(&mut self, item: (K, V), if_present: IfPresent) -> Option<V> {
+    fn put(&mut self, item: (K, V), if_present: DuplicateKeyPolicy) -> Option<V> {
         match self.root.insert(item, if_present) {
             InsertOutcome::Replaced(old) => return Some(old),
             InsertOutcome::Added => {}
@@ -315,11 +315,11 @@ impl<K: Ord + Copy, V: Copy> Node<K, V> {
         }
     }
 
-    fn insert(&mut self, item: (K, V), if_present: IfPresent) -> InsertOutcome<K, V> {
+    fn insert(&mut self, item: (K, V), if_present: DuplicateKeyPolicy) -> InsertOutcome<K, V> {
         let right = match self {
             Node::Leaf(items) => {
                 let place = place_for(items, item.0);
-                if if_present == IfPresent::Replace
+                if if_present == DuplicateKeyPolicy::Replace
                     && let Some(present) = items.get_mut(place).filter(|present| present.0 == item.0)
                 {
                     return InsertOutcome::Replaced(mem::replace(&mut present.1, item.1));

@@ -24,7 +24,7 @@ use crate::hash::hash;
 use crate::linear::{bucket_of, depth_of, reversed};
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::thin::{SharedBytes, ThinBytes};
-use crate::types::segments::Segments;
+use crate::types::segments::SegmentedVec;
 use crate::types::{allocated, counted, varint};
 
 /// A bucket is split when the mean number of records per bucket exceeds this limit.
@@ -48,7 +48,7 @@ type Bucket = Option<ThinBytes>;
 /// **Invariant:** `len` and `bytes` are the sums over all buckets. An empty bucket has no block.
 #[derive(Clone, Default, Debug)]
 pub(super) struct PackedTable<const PARTS: usize> {
-    buckets: Segments<Bucket, SEGMENT>,
+    buckets: SegmentedVec<Bucket, SEGMENT>,
     len: usize,
     /// The total size of all blocks in bytes.
     bytes: usize,
@@ -58,7 +58,7 @@ pub(super) struct PackedTable<const PARTS: usize> {
 
 /// A view of a bucket's block, split into tags and records.
 #[derive(Clone, Copy)]
-struct Block<'a> {
+struct BucketView<'a> {
     tags: &'a [u8],
     records: &'a [u8],
 }
@@ -94,13 +94,13 @@ fn may_contain(tags: &[u8], tag: u8) -> bool {
 
 // ---- Blocks ----------------------------------------------------------------------------------------------
 
-impl<'a> Block<'a> {
+impl<'a> BucketView<'a> {
     #[inline(always)]
     fn of(bucket: &'a Bucket) -> Self {
-        let Some(block) = bucket else { return Block { tags: &[], records: &[] } };
+        let Some(block) = bucket else { return BucketView { tags: &[], records: &[] } };
         let (count, header_len) = decode_len(block);
         let (tags, records) = block[header_len..].split_at(count);
-        Block { tags, records }
+        BucketView { tags, records }
     }
 
     /// Returns the byte offset of the first record in the block.
@@ -284,7 +284,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
             return None;
         }
         let hash = hash(key);
-        let block = Block::of(self.bucket(self.index_of(hash)));
+        let block = BucketView::of(self.bucket(self.index_of(hash)));
         block.find(tag_of(hash), key).map(|(_, parts)| parts)
     }
 
@@ -314,7 +314,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         }
         let hash = hash(parts[0]);
         let index = self.index_of(hash);
-        let block = Block::of(self.bucket(index));
+        let block = BucketView::of(self.bucket(index));
         let found = block.find::<PARTS>(tag_of(hash), parts[0]);
         if let Some((found, held)) = found
             && (0..PARTS).all(|part| held[part].len() == parts[part].len())
@@ -364,7 +364,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         }
         let hash = hash(key);
         let index = self.index_of(hash);
-        let block = Block::of(self.bucket(index));
+        let block = BucketView::of(self.bucket(index));
         if let Some((found, _)) = block.find::<PARTS>(tag_of(hash), key) {
             self.overwrite(index, block.before_records() + found.end, [bytes]);
         }
@@ -377,7 +377,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         }
         let hash = hash(key);
         let index = self.index_of(hash);
-        let block = Block::of(self.bucket(index));
+        let block = BucketView::of(self.bucket(index));
         let Some((found, _)) = block.find::<PARTS>(tag_of(hash), key) else { return false };
         let rest = block.without(found);
         self.put(index, rest);
@@ -416,22 +416,22 @@ impl<const PARTS: usize> PackedTable<PARTS> {
     }
 
     /// Returns the range of scan positions from `cursor` to the end of the bucket that contains it.
-    pub(super) fn span(&self, cursor: u64) -> Span {
+    pub(super) fn span(&self, cursor: u64) -> ScanRange {
         let start = reversed(cursor, POSITION_BITS);
         let width = if self.is_empty() { 1 << POSITION_BITS } else { self.bucket_at(start).1 };
-        Span { start, end: (start & !(width - 1)) + width }
+        ScanRange { start, end: (start & !(width - 1)) + width }
     }
 
     /// Visits the records in a span.
     ///
     /// Requires: the span does not extend beyond the one that [`PackedTable::span`] returns for its start.
-    pub(super) fn scan_span(&self, Span { start, end }: Span, mut visit: impl FnMut([&[u8]; PARTS])) {
+    pub(super) fn scan_span(&self, ScanRange { start, end }: ScanRange, mut visit: impl FnMut([&[u8]; PARTS])) {
         if self.is_empty() {
             return;
         }
         let (index, width) = self.bucket_at(start);
         let position = |key| hash(key).reverse_bits() >> (64 - POSITION_BITS);
-        for (_, _, parts) in Block::of(self.bucket(index)).iter::<PARTS>() {
+        for (_, _, parts) in BucketView::of(self.bucket(index)).iter::<PARTS>() {
             // Filter by position if the span covers only part of the bucket, as it can after a merge.
             if end - start == width || (start..end).contains(&position(parts[0])) {
                 visit(parts);
@@ -448,7 +448,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
     /// Returns the records of the bucket to which a hash belongs.
     pub(super) fn bucket_records(&self, hash: u64) -> impl Iterator<Item = [&[u8]; PARTS]> {
         let bucket = if self.is_empty() { &None } else { self.bucket(self.index_of(hash)) };
-        Block::of(bucket).iter::<PARTS>().map(|(_, _, parts)| parts)
+        BucketView::of(bucket).iter::<PARTS>().map(|(_, _, parts)| parts)
     }
 
     /// Returns a record chosen uniformly at random.
@@ -462,7 +462,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         // position is empty.
         let usual_places = (4 + 4 * self.len / buckets).min(2 * MAX_RECORDS);
         for _ in 0..TRIES {
-            let block = Block::of(self.bucket(rng.usize(..buckets)));
+            let block = BucketView::of(self.bucket(rng.usize(..buckets)));
             let held = block.tags.len();
             let places = if buckets == 1 { held } else { held.max(usual_places) };
             let place = rng.usize(..places.max(1));
@@ -478,12 +478,12 @@ impl<const PARTS: usize> PackedTable<PARTS> {
 
 /// The range of positions that one scan step visits. Spans with the same start are ordered by length.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Span {
+pub(super) struct ScanRange {
     start: u64,
     end: u64,
 }
 
-impl Span {
+impl ScanRange {
     /// Returns the cursor of the next step, or 0 at the end.
     pub(super) fn next_cursor(self) -> u64 {
         reversed(self.end, POSITION_BITS)
@@ -492,7 +492,7 @@ impl Span {
 
 /// An iterator over the records of a table.
 pub(super) struct Iter<'a, const PARTS: usize> {
-    buckets: &'a Segments<Bucket, SEGMENT>,
+    buckets: &'a SegmentedVec<Bucket, SEGMENT>,
     /// The index of the next bucket.
     next: usize,
     /// The rest of the current bucket.
@@ -508,7 +508,7 @@ impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
             if self.next == self.buckets.len() {
                 return None;
             }
-            self.records = Block::of(&self.buckets[self.next]).records;
+            self.records = BucketView::of(&self.buckets[self.next]).records;
             self.next += 1;
             // Blocks are scattered in memory, so prefetch the next one.
             if self.next < self.buckets.len()
@@ -573,7 +573,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         let moves = |parts: [&[u8]; PARTS]| hash(parts[0]) as usize & half != 0;
         let (mut staying, mut moving) =
             (Vec::with_capacity(2 * MAX_RECORDS), Vec::with_capacity(2 * MAX_RECORDS));
-        for (tag, record, parts) in Block::of(self.bucket(count - half)).iter::<PARTS>() {
+        for (tag, record, parts) in BucketView::of(self.bucket(count - half)).iter::<PARTS>() {
             if moves(parts) { moving.push((tag, record)) } else { staying.push((tag, record)) }
         }
         if moving.is_empty() {
@@ -582,7 +582,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         let (staying, moving) = match staying.is_empty() {
             // Reuse the block instead of copying it, because it can be large and shared with a snapshot.
             true => (None, self.bucket(count - half).clone()),
-            false => (Block::build(&staying), Block::build(&moving)),
+            false => (BucketView::build(&staying), BucketView::build(&moving)),
         };
         self.put(count - half, staying);
         self.put(count, moving);
@@ -597,10 +597,10 @@ impl<const PARTS: usize> PackedTable<PARTS> {
             if self.bucket(index).is_none() {
                 return self.put(index, taken);
             }
-            let (held, taken) = (Block::of(self.bucket(index)), Block::of(&taken));
+            let (held, taken) = (BucketView::of(self.bucket(index)), BucketView::of(&taken));
             let all = held.iter::<PARTS>().chain(taken.iter::<PARTS>());
             let all: Vec<_> = all.map(|(tag, record, _)| (tag, record)).collect();
-            let joined = Block::build(&all);
+            let joined = BucketView::build(&all);
             self.put(index, joined);
         }
     }
@@ -629,7 +629,7 @@ mod tests {
         let blocks: usize = table.buckets.iter().flatten().map(|block| block.memory_bytes()).sum();
         assert_eq!(table.bytes, blocks);
         for index in 0..table.bucket_count() {
-            for (tag, _, [name, _]) in Block::of(table.bucket(index)).iter::<2>() {
+            for (tag, _, [name, _]) in BucketView::of(table.bucket(index)).iter::<2>() {
                 assert_eq!((table.index_of(hash(name)), tag_of(hash(name))), (index, tag));
             }
         }
@@ -731,7 +731,7 @@ mod tests {
         for index in 0..100u32 {
             table.insert([&index.to_be_bytes(), &[b'v'; 10_000]]);
         }
-        let most = table.buckets.iter().map(|bucket| Block::of(bucket).tags.len()).max();
+        let most = table.buckets.iter().map(|bucket| BucketView::of(bucket).tags.len()).max();
         assert!(most <= Some(6), "{most:?} records of 10 KB in a bucket");
         let mut rng = fastrand::Rng::with_seed(2);
         let drawn: BTreeSet<_> = (0..2000).filter_map(|_| table.random(&mut rng)).collect();

@@ -1,4 +1,4 @@
-//! `Segments`: a growable array made of copy-on-write segments.
+//! `SegmentedVec`: a growable array made of copy-on-write segments.
 //!
 //! ```text
 //!  first   │ item │ item │ item │ …                      up to `SIZE` items, copied with the array
@@ -18,7 +18,7 @@ use std::ops::Index;
 use triomphe::Arc;
 
 #[derive(Clone, Debug)]
-pub(super) struct Segments<T, const SIZE: usize> {
+pub(super) struct SegmentedVec<T, const SIZE: usize> {
     /// The first segment. Always full if `rest` is not empty.
     first: Vec<T>,
     /// The remaining segments. Only the last can be partly filled, and none is empty.
@@ -44,13 +44,13 @@ impl<T: Clone, const SIZE: usize> Clone for Segment<T, SIZE> {
     }
 }
 
-impl<T, const SIZE: usize> Default for Segments<T, SIZE> {
+impl<T, const SIZE: usize> Default for SegmentedVec<T, SIZE> {
     fn default() -> Self {
-        Segments { first: Vec::new(), rest: Vec::new(), len: 0 }
+        SegmentedVec { first: Vec::new(), rest: Vec::new(), len: 0 }
     }
 }
 
-impl<T, const SIZE: usize> Index<usize> for Segments<T, SIZE> {
+impl<T, const SIZE: usize> Index<usize> for SegmentedVec<T, SIZE> {
     type Output = T;
 
     #[inline]
@@ -62,7 +62,7 @@ impl<T, const SIZE: usize> Index<usize> for Segments<T, SIZE> {
     }
 }
 
-impl<T, const SIZE: usize> Segments<T, SIZE> {
+impl<T, const SIZE: usize> SegmentedVec<T, SIZE> {
     #[inline]
     pub(super) fn len(&self) -> usize {
         self.len
@@ -95,7 +95,7 @@ impl<T, const SIZE: usize> Segments<T, SIZE> {
     }
 }
 
-impl<T: Clone, const SIZE: usize> Segments<T, SIZE> {
+impl<T: Clone, const SIZE: usize> SegmentedVec<T, SIZE> {
     /// Returns mutable access to an item. Copies its segment first if it is shared.
     #[inline]
     pub(super) fn get_mut(&mut self, index: usize) -> &mut T {
@@ -142,7 +142,7 @@ impl<T, const SIZE: usize> Default for Segment<T, SIZE> {
     }
 }
 
-impl<T, const SIZE: usize> Segments<T, SIZE> {
+impl<T, const SIZE: usize> SegmentedVec<T, SIZE> {
     /// Defragments the array, as one resumable [part](Defragmenter::part) of the value that owns it. Calls `visit` for
     /// each item that is not shared with a clone.
     pub(crate) fn defragment(
@@ -176,7 +176,7 @@ impl<T, const SIZE: usize> Segments<T, SIZE> {
 mod tests {
     use super::*;
 
-    type Small = Segments<Arc<u32>, 8>;
+    type Small = SegmentedVec<Arc<u32>, 8>;
 
     fn numbers(array: &Small) -> Vec<u32> {
         array.iter().map(|number| **number).collect()

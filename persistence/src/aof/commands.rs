@@ -1,7 +1,7 @@
 //! Encodes commands for an AOF base written with `aof-use-rdb-preamble no`. [`crate::rebuild`] generates the per-key
 //! commands.
 
-use crate::pieces::StreamingBuffer;
+use crate::streaming_buffer::StreamingBuffer;
 
 /// The maximum number of elements in one command, as in Redis.
 const ELEMENTS_MAX: usize = 64;
@@ -9,7 +9,7 @@ const ELEMENTS_MAX: usize = 64;
 /// A new command is started once the elements of the current command reach this total size.
 const BYTES_MAX: usize = 256 * 1024;
 
-type Text = Vec<u8>;
+type OwnedArg = Vec<u8>;
 
 pub fn select_db(out: &mut Vec<u8>, db: u64) {
     command(out, &[b"SELECT", db.to_string().as_bytes()]);
@@ -35,11 +35,11 @@ pub(crate) fn batches<const N: usize>(
     out: &mut StreamingBuffer<'_, '_>,
     name: &[u8],
     key: &[u8],
-    items: impl Iterator<Item = [Text; N]>,
+    items: impl Iterator<Item = [OwnedArg; N]>,
 ) {
-    let mut words: Vec<Text> = Vec::new();
+    let mut words: Vec<OwnedArg> = Vec::new();
     let (mut count, mut bytes) = (0, 0);
-    let finish_batch = |words: &mut Vec<Text>, out: &mut StreamingBuffer<'_, '_>| {
+    let finish_batch = |words: &mut Vec<OwnedArg>, out: &mut StreamingBuffer<'_, '_>| {
         let all: Vec<&[u8]> = [name, key].into_iter().chain(words.iter().map(Vec::as_slice)).collect();
         command(out, &all);
         out.flush_if_full();

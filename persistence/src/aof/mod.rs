@@ -23,4 +23,4 @@ pub use checksum::{AofChecksum, ChecksumWriter};
 pub use manifest::{AofNames, FileInfo, FileKind, Manifest, ManifestError};
 pub use plan::{LoadPlan, PlanError, PlannedFile, plan};
 pub use reader::{AofError, AofReader, Command, Record};
-pub use writer::{AofWriter, BackgroundSync, BaseSwitch, Poisoned, SyncOutcome};
+pub use writer::{AofWriter, BackgroundSync, BaseSwitch, PoisonedError, SyncOutcome};

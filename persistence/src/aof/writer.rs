@@ -20,15 +20,15 @@ use crate::storage::{Storage, StorageFile};
 /// The error returned once a sync has failed or a partial write could not be rolled back. From then on, the contents on
 /// disk are unknown, even if a later sync succeeds, so the server must stop acknowledging writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Poisoned;
+pub struct PoisonedError;
 
-impl fmt::Display for Poisoned {
+impl fmt::Display for PoisonedError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the append only file is in an unknown state after an earlier error")
     }
 }
 
-impl std::error::Error for Poisoned {}
+impl std::error::Error for PoisonedError {}
 
 pub struct AofWriter<S: Storage> {
     storage: S,
@@ -368,7 +368,7 @@ impl<S: Storage> AofWriter<S> {
     }
 
     fn refuse_if_poisoned(&self) -> io::Result<()> {
-        if self.is_poisoned { Err(io::Error::other(Poisoned)) } else { Ok(()) }
+        if self.is_poisoned { Err(io::Error::other(PoisonedError)) } else { Ok(()) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! `redis-check-rdb` and `redis-check-aof`, with the same output and exit codes as in Redis.
 
 mod aof;
-mod destinations;
+mod compatibility;
 mod mapped;
 mod rdb;
 

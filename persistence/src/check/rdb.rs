@@ -4,13 +4,13 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use super::destinations::Incompatibilities;
+use super::compatibility::Incompatibilities;
 use super::{EXIT_FAILURE, EXIT_OK, mapped};
 use crate::crc64::crc64;
 use crate::gzip;
 use crate::index_catalog;
 use crate::rdb::format::kind;
-use crate::rdb::{Checksum, Event, RdbError, ReadOptions, ReadPhase, Reader};
+use crate::rdb::{ChecksumStatus, Event, RdbError, ReadOptions, ReadPhase, Reader};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RdbCheckScope {
@@ -120,7 +120,7 @@ enum Verdict {
 }
 
 #[derive(Default)]
-struct Counts {
+struct KeyTotals {
     keys: u64,
     expires: u64,
     already_expired: u64,
@@ -129,7 +129,7 @@ struct Counts {
 struct RdbChecker<'a> {
     reader: Reader<'a>,
     out: &'a mut dyn Write,
-    counts: Counts,
+    counts: KeyTotals,
     obstacles: Incompatibilities,
     now_ms: i64,
 }
@@ -137,7 +137,7 @@ struct RdbChecker<'a> {
 impl<'a> RdbChecker<'a> {
     fn new(file: impl Read + 'a, now_ms: i64, out: &'a mut dyn Write) -> Self {
         let reader = Reader::new(file, ReadOptions { skip_unsupported: true, ..ReadOptions::default() });
-        RdbChecker { reader, out, counts: Counts::default(), obstacles: Incompatibilities::default(), now_ms }
+        RdbChecker { reader, out, counts: KeyTotals::default(), obstacles: Incompatibilities::default(), now_ms }
     }
 
     fn run(&mut self) -> io::Result<Verdict> {
@@ -194,13 +194,13 @@ impl<'a> RdbChecker<'a> {
     }
 
     /// Prints the result for a valid file.
-    fn finish(&mut self, checksum: Checksum) -> io::Result<Verdict> {
+    fn finish(&mut self, checksum: ChecksumStatus) -> io::Result<Verdict> {
         match checksum {
-            Checksum::Ok => self.info("Checksum OK")?,
-            Checksum::Disabled => {
+            ChecksumStatus::Ok => self.info("Checksum OK")?,
+            ChecksumStatus::Disabled => {
                 self.info("RDB file was saved with checksum disabled: no check performed.")?;
             }
-            Checksum::Unchecked => {}
+            ChecksumStatus::Unchecked => {}
         }
         self.info("\\o/ RDB looks OK! \\o/")?;
         self.print_counts()?;
@@ -254,7 +254,7 @@ impl<'a> RdbChecker<'a> {
     }
 
     fn print_counts(&mut self) -> io::Result<()> {
-        let Counts { keys, expires, already_expired } = self.counts;
+        let KeyTotals { keys, expires, already_expired } = self.counts;
         writeln!(self.out, "[info] {keys} keys read")?;
         writeln!(self.out, "[info] {expires} expires")?;
         writeln!(self.out, "[info] {already_expired} already expired")

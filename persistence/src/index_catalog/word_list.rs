@@ -8,7 +8,7 @@
 //! synonym pairs:    ("t" + term, group) and ("g" + group, term)
 //! ```
 
-use super::{Catalog, Edit, FIRST_RESERVED_ALIAS, Kind, Record};
+use super::{Catalog, Edit, FIRST_RESERVED_ALIAS, RecordKind, Record};
 use protocol::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,10 +21,10 @@ const WORD_OVERHEAD_BYTES: usize = 6;
 const TERM: &[u8] = b"t";
 const GROUP: &[u8] = b"g";
 
-type Pair = [Vec<u8>; 2];
+type WordPair = [Vec<u8>; 2];
 
 pub struct WordList {
-    kind: Kind,
+    kind: RecordKind,
     name: Vec<u8>,
     parts: BTreeMap<u8, Arc<Record>>,
 }
@@ -35,7 +35,7 @@ fn part_of(word: &[u8]) -> u8 {
 
 impl Catalog {
     /// Returns a dictionary, or the synonyms of an index.
-    pub fn list(&self, kind: Kind, name: &[u8]) -> WordList {
+    pub fn list(&self, kind: RecordKind, name: &[u8]) -> WordList {
         let [first, end] = [0, PARTS].map(|part| (kind, [name, &[part]].concat()));
         let parts = self
             .records
@@ -46,7 +46,7 @@ impl Catalog {
     }
 
     pub fn dictionary_names(&self) -> BTreeSet<&[u8]> {
-        self.iter(Kind::Dictionary).filter_map(|(name, _)| Some(name.split_last()?.1)).collect()
+        self.iter(RecordKind::Dictionary).filter_map(|(name, _)| Some(name.split_last()?.1)).collect()
     }
 }
 
@@ -55,15 +55,15 @@ impl WordList {
         self.parts.is_empty()
     }
 
-    fn part(&self, part: u8) -> &[Pair] {
+    fn part(&self, part: u8) -> &[WordPair] {
         self.parts.get(&part).map_or(&[], |record| record.words[1..].as_chunks().0)
     }
 
-    fn pairs(&self) -> impl Iterator<Item = &Pair> {
+    fn pairs(&self) -> impl Iterator<Item = &WordPair> {
         self.parts.keys().flat_map(|&part| self.part(part))
     }
 
-    fn pairs_of(&self, word: &[u8]) -> &[Pair] {
+    fn pairs_of(&self, word: &[u8]) -> &[WordPair] {
         let pairs = self.part(part_of(word));
         let pairs = &pairs[pairs.partition_point(|[first, _]| **first < *word)..];
         &pairs[..pairs.partition_point(|[first, _]| first == word)]
@@ -125,7 +125,7 @@ impl WordList {
     /// Returns the edits that add or remove `pairs`, and the number of pairs changed. Each affected part gets a new
     /// version even if its contents stay the same, because the current version may not have reached a majority of nodes
     /// and could still be overwritten by a concurrent edit.
-    fn changing(&self, pairs: impl Iterator<Item = Pair>, adds: bool) -> Option<(Vec<Edit>, usize)> {
+    fn changing(&self, pairs: impl Iterator<Item = WordPair>, adds: bool) -> Option<(Vec<Edit>, usize)> {
         let (mut parts, mut count) = (BTreeMap::new(), 0);
         for pair in pairs.filter(|pair| adds || self.parts.contains_key(&part_of(&pair[0]))) {
             let part = parts
@@ -133,8 +133,8 @@ impl WordList {
                 .or_insert_with_key(|&part| BTreeSet::from_iter(self.part(part).to_vec()));
             count += usize::from(if adds { part.insert(pair) } else { part.remove(&pair) });
         }
-        let head = if self.kind == Kind::Synonyms { &self.name } else { FIRST_RESERVED_ALIAS };
-        let edit = |(part, pairs): (u8, BTreeSet<Pair>)| {
+        let head = if self.kind == RecordKind::Synonyms { &self.name } else { FIRST_RESERVED_ALIAS };
+        let edit = |(part, pairs): (u8, BTreeSet<WordPair>)| {
             let head = (!pairs.is_empty()).then(|| head.to_vec());
             let words: Vec<_> = head.into_iter().chain(pairs.into_iter().flatten()).collect();
             let bytes: usize = words.iter().map(|word| word.len() + WORD_OVERHEAD_BYTES).sum();

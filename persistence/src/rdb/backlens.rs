@@ -4,14 +4,14 @@
 
 use std::io::Read;
 
-use keyspace::listpack::{AMBIGUOUS_LEN_MIN, Backlens};
+use keyspace::listpack::{AMBIGUOUS_LEN_MIN, BacklenEncoding};
 use keyspace::{Object, ValueRef};
 
 use super::dialect::Dialect;
 use super::error::RdbError;
 use super::format::{container, kind};
-use super::input::Input;
-use super::walk::{Field, ValueWalker};
+use super::input::ChecksumReader;
+use super::walk::{FieldEncoding, ValueWalker};
 
 /// Returns whether the value must be encoded for a specific reader, because no single encoding works for all servers.
 pub fn depends_on_reader(value: &ValueRef<'_>) -> bool {
@@ -19,11 +19,11 @@ pub fn depends_on_reader(value: &ValueRef<'_>) -> bool {
 }
 
 impl Dialect {
-    pub fn backlens(self) -> Backlens {
+    pub fn backlens(self) -> BacklenEncoding {
         use Dialect::*;
         match self {
-            Redis70 | Redis72 | Redis74 | Valkey8 | Valkey90 => Backlens::Long,
-            Redis88 | Redis812 | Valkey9 | Valkey92 => Backlens::Short,
+            Redis70 | Redis72 | Redis74 | Valkey8 | Valkey90 => BacklenEncoding::Long,
+            Redis88 | Redis812 | Valkey9 | Valkey92 => BacklenEncoding::Short,
         }
     }
 
@@ -35,26 +35,26 @@ impl Dialect {
 }
 
 /// Returns the backlen format of a DUMP payload, if it has ambiguous elements.
-pub fn backlens_in_payload(payload: &[u8]) -> Option<Backlens> {
+pub fn backlens_in_payload(payload: &[u8]) -> Option<BacklenEncoding> {
     let (&kind, value) = payload.split_first()?;
-    backlens_in(kind, || Input::with_buffer(value, value.len().min(AMBIGUOUS_LEN_MIN))).ok()?
+    backlens_in(kind, || ChecksumReader::with_buffer(value, value.len().min(AMBIGUOUS_LEN_MIN))).ok()?
 }
 
 /// Like [`backlens_in_payload`], for a value without its type byte. Decompresses only listpacks long enough to contain
 /// an ambiguous element.
 pub(super) fn backlens_in<R: Read>(
     kind: u8,
-    open: impl FnOnce() -> Input<R>,
-) -> Result<Option<Backlens>, RdbError> {
-    let (has_nodes, before_listpack): (_, &[Field]) = match kind {
+    open: impl FnOnce() -> ChecksumReader<R>,
+) -> Result<Option<BacklenEncoding>, RdbError> {
+    let (has_nodes, before_listpack): (_, &[FieldEncoding]) = match kind {
         kind::HASH_LISTPACK | kind::SET_LISTPACK | kind::ZSET_LISTPACK => (false, &[]),
-        kind::HASH_LISTPACK_EX | kind::SET_LISTPACK_EX => (false, &[Field::Bytes(8)]),
+        kind::HASH_LISTPACK_EX | kind::SET_LISTPACK_EX => (false, &[FieldEncoding::Bytes(8)]),
         kind::LIST_QUICKLIST_2 => (true, &[]),
         kind::STREAM_LISTPACKS
         | kind::STREAM_LISTPACKS_2
         | kind::STREAM_LISTPACKS_3
         | kind::STREAM_LISTPACKS_4
-        | kind::STREAM_LISTPACKS_5 => (true, &[Field::String]),
+        | kind::STREAM_LISTPACKS_5 => (true, &[FieldEncoding::String]),
         _ => return Ok(None),
     };
     let (mut input, mut stored) = (open(), Vec::new());
@@ -63,10 +63,10 @@ pub(super) fn backlens_in<R: Read>(
         stored.clear();
         ValueWalker::new(&mut input, &mut stored, 0).fields(before_listpack)?;
         let mut walk = ValueWalker::new(&mut input, &mut stored, if is_packed { u64::MAX } else { 0 });
-        walk.fields(&[Field::String])?;
+        walk.fields(&[FieldEncoding::String])?;
         if is_packed
             && walk.bytes > AMBIGUOUS_LEN_MIN as u64
-            && let Some(found) = Backlens::of(&Input::with_buffer(&stored[..], stored.len()).string()?)
+            && let Some(found) = BacklenEncoding::of(&ChecksumReader::with_buffer(&stored[..], stored.len()).string()?)
         {
             return Ok(Some(found));
         }

@@ -11,7 +11,7 @@ use keyspace::{Entry, NewValue, Object, Type, with_type, with_value};
 use super::dialect::Dialect;
 use super::error::{RdbError, Unsupported};
 use super::format::{kind, module};
-use super::input::Input;
+use super::input::ChecksumReader;
 use super::types::Codec;
 use super::types::hash::Templates;
 use super::ziplist;
@@ -97,7 +97,7 @@ pub(super) fn is_value_kind(kind: u8, dialect: Dialect) -> bool {
 
 /// Decodes the values of one file.
 pub(crate) struct Decoder<'a, R> {
-    pub input: &'a mut Input<R>,
+    pub input: &'a mut ChecksumReader<R>,
     pub limits: &'a Limits,
     pub dialect: Dialect,
     pub templates: &'a Templates,

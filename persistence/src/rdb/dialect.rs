@@ -30,7 +30,7 @@ pub enum Dialect {
 
 /// The two lines of development since Redis 7.2. Neither can read the formats that the other has added since.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fork {
+pub enum ServerFamily {
     Redis,
     Valkey,
 }
@@ -43,7 +43,7 @@ struct DialectInfo {
     /// The name and version of the oldest server that uses this dialect.
     server: &'static str,
     /// The fork that the dialect belongs to, or `None` if it predates the split.
-    fork: Option<Fork>,
+    fork: Option<ServerFamily>,
     header: &'static Header,
     /// The RDB version, as written in the file header and the footer of a DUMP payload.
     version: u16,
@@ -53,9 +53,9 @@ struct DialectInfo {
 
 #[rustfmt::skip]
 const TABLE: [DialectInfo; 9] = {
-    use Fork::{Redis, Valkey};
+    use ServerFamily::{Redis, Valkey};
     const fn row(
-        server: &'static str, fork: Option<Fork>, header: &'static Header, version: u16,
+        server: &'static str, fork: Option<ServerFamily>, header: &'static Header, version: u16,
         producer: (&'static str, &'static str),
     ) -> DialectInfo {
         DialectInfo { server, fork, header, version, producer }
@@ -94,7 +94,7 @@ impl Dialect {
     }
 
     /// Returns the fork, or `None` if the dialect predates the split between Redis and Valkey.
-    pub const fn fork(self) -> Option<Fork> {
+    pub const fn fork(self) -> Option<ServerFamily> {
         self.formats().fork
     }
 
@@ -123,46 +123,46 @@ impl Dialect {
     }
 
     /// Returns the dialect of a server with this version, such as `8.0.1`.
-    pub fn of_server(fork: Fork, version: &[u8]) -> Option<Dialect> {
+    pub fn of_server(fork: ServerFamily, version: &[u8]) -> Option<Dialect> {
         let numbers = std::str::from_utf8(version).ok()?.split('.').map(|number| number.parse().ok());
         let [major, minor, _patch]: [u8; 3] = numbers.collect::<Option<Vec<u8>>>()?.try_into().ok()?;
         Some(match (fork, (major, minor)) {
             // A development build's version number (255) does not indicate which formats it reads, so use the newest
             // dialect common to both forks.
             (_, (u8::MAX, _)) => Dialect::Redis72,
-            (Fork::Valkey, (10.., _) | (9, 2..)) => Dialect::Valkey92,
-            (Fork::Valkey, (9, 1)) => Dialect::Valkey9,
-            (Fork::Valkey, (9, 0)) => Dialect::Valkey90,
-            (Fork::Valkey, _) => Dialect::Valkey8,
-            (Fork::Redis, (9.., _) | (8, 12..)) => Dialect::Redis812,
-            (Fork::Redis, (8, 8..)) => Dialect::Redis88,
-            (Fork::Redis, (8, _) | (7, 4..)) => Dialect::Redis74,
-            (Fork::Redis, (7, 0)) => Dialect::Redis70,
+            (ServerFamily::Valkey, (10.., _) | (9, 2..)) => Dialect::Valkey92,
+            (ServerFamily::Valkey, (9, 1)) => Dialect::Valkey9,
+            (ServerFamily::Valkey, (9, 0)) => Dialect::Valkey90,
+            (ServerFamily::Valkey, _) => Dialect::Valkey8,
+            (ServerFamily::Redis, (9.., _) | (8, 12..)) => Dialect::Redis812,
+            (ServerFamily::Redis, (8, 8..)) => Dialect::Redis88,
+            (ServerFamily::Redis, (8, _) | (7, 4..)) => Dialect::Redis74,
+            (ServerFamily::Redis, (7, 0)) => Dialect::Redis70,
             // This arm also covers versions before 7.0. They cannot read any dialect, so `Redis70` would not help them.
-            (Fork::Redis, _) => Dialect::Redis72,
+            (ServerFamily::Redis, _) => Dialect::Redis72,
         })
     }
 
     /// Returns the dialect of a file's writer from a `redis-ver` or `valkey-ver` AUX field, or `None` for other fields.
     pub fn of_producer(name: &[u8], value: &[u8]) -> Option<Dialect> {
         match name {
-            b"redis-ver" => Dialect::of_server(Fork::Redis, value),
-            b"valkey-ver" => Dialect::of_server(Fork::Valkey, value),
+            b"redis-ver" => Dialect::of_server(ServerFamily::Redis, value),
+            b"valkey-ver" => Dialect::of_server(ServerFamily::Valkey, value),
             _ => None,
         }
     }
 
     /// Returns the fork's newest dialect, which `rdb-version-check relaxed` assumes for unknown versions.
-    pub const fn newest_of(fork: Fork) -> Dialect {
+    pub const fn newest_of(fork: ServerFamily) -> Dialect {
         match fork {
-            Fork::Redis => Dialect::Redis812,
-            Fork::Valkey => Dialect::Valkey92,
+            ServerFamily::Redis => Dialect::Redis812,
+            ServerFamily::Valkey => Dialect::Valkey92,
         }
     }
 
     /// Returns the oldest dialect that can read the given RDB version, or `None` if the version is unknown.
     pub fn of_version(version: u32) -> Option<Dialect> {
-        let newest_of_redis = u32::from(Dialect::newest_of(Fork::Redis).version());
+        let newest_of_redis = u32::from(Dialect::newest_of(ServerFamily::Redis).version());
         let reads = |dialect: &Dialect| match u32::from(dialect.version()) {
             own if own > newest_of_redis => version == own,
             own => version <= own,

@@ -4,12 +4,12 @@ use keyspace::ValueRef;
 use keyspace::types::Limits;
 
 use super::decode::{Decoder, Value, is_value_kind};
-use super::dialect::{Dialect, Fork};
+use super::dialect::{Dialect, ServerFamily};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
-use super::feature::Features;
+use super::feature::FeatureSummary;
 use super::format::{FOOTER_BYTES, kind};
-use super::input::Input;
+use super::input::ChecksumReader;
 use super::supplement::{self, SUPPLEMENT};
 use super::types::hash::Templates;
 use super::types::string::BITMAP_BYTES_MAX;
@@ -22,13 +22,13 @@ const SMALL_BYTES: usize = 224;
 /// Serializes a value in the oldest dialect (RDB format variant) that can represent it, so that old servers can restore
 /// it. If Redis and Valkey encode the value differently, Redis' encoding is used.
 pub fn dump(value: ValueRef<'_>, compress: bool) -> Vec<u8> {
-    let dialect = Dialect::Redis70.or_newer(Features::of(&value), Fork::Redis);
+    let dialect = Dialect::Redis70.or_newer(FeatureSummary::of(&value), ServerFamily::Redis);
     dump_as(value, dialect, compress)
 }
 
 /// Serializes a value in the given dialect.
 ///
-/// Requires: the dialect [can represent](Features::fit) the value.
+/// Requires: the dialect [can represent](FeatureSummary::fit) the value.
 pub fn dump_as(value: ValueRef<'_>, dialect: Dialect, compress: bool) -> Vec<u8> {
     let encoder = Encoder::new(EncodeOptions { dialect, compress, ..EncodeOptions::default() });
     let size_hint = match &value {
@@ -55,7 +55,7 @@ pub fn with_known_version(payload: &[u8]) -> Option<Vec<u8>> {
     let (body, version) = data.split_last_chunk().filter(|_| *checksum == crc64(0, data).to_le_bytes())?;
     let is_valkey = u16::from_le_bytes(*version) > Dialect::Valkey9.version();
     let mut known = body.to_vec();
-    append_footer(&mut known, Dialect::newest_of(if is_valkey { Fork::Valkey } else { Fork::Redis }));
+    append_footer(&mut known, Dialect::newest_of(if is_valkey { ServerFamily::Valkey } else { ServerFamily::Redis }));
     Some(known)
 }
 
@@ -85,7 +85,7 @@ pub fn restore(payload: &[u8], limits: &Limits) -> Result<Value, RestoreError> {
 /// Returns the decoded size of a Roaring bitmap or module value without decoding it, or 0 for any other payload.
 pub fn expanded_bytes(payload: &[u8]) -> u64 {
     let [kind @ (kind::MODULE_2 | kind::BITMAP), value @ ..] = payload else { return 0 };
-    let (mut input, mut copy) = (Input::with_buffer(value, value.len()), Vec::new());
+    let (mut input, mut copy) = (ChecksumReader::with_buffer(value, value.len()), Vec::new());
     if *kind == kind::BITMAP {
         return input.len().ok().filter(|&len| len <= BITMAP_BYTES_MAX).unwrap_or(0);
     }
@@ -111,7 +111,7 @@ pub(super) fn check_footer(payload: &[u8]) -> Option<(&[u8], Dialect)> {
     let (body, dialect, checksum) = split_footer(payload)?;
     // During an atomic slot migration, Redis 8 sends payloads with a zero checksum, and the target forwards them to its
     // replicas. Accept those too.
-    let is_left_out = checksum == [0; 8] && dialect.fork() == Some(Fork::Redis);
+    let is_left_out = checksum == [0; 8] && dialect.fork() == Some(ServerFamily::Redis);
     (is_left_out || checksum == crc64(0, &payload[..payload.len() - 8]).to_le_bytes())
         .then_some((body, dialect))
 }
@@ -126,7 +126,7 @@ fn split_footer(payload: &[u8]) -> Option<(&[u8], Dialect, &[u8])> {
 /// Decodes a type byte and a value. Like Redis, ignores any trailing bytes, unless they are a *supplement*: extra state
 /// that Balas appends to a value.
 fn decode(body: &[u8], dialect: Dialect, limits: &Limits) -> Result<Value, RdbError> {
-    let mut input = Input::with_buffer(body, body.len());
+    let mut input = ChecksumReader::with_buffer(body, body.len());
     let kind = input.u8()?;
     if !is_value_kind(kind, dialect) {
         return Err(input.corrupt("Invalid object type"));

@@ -1,14 +1,14 @@
 //! Encodes entries for an RDB file, and provides the string and length primitives that the [codecs](super::types) use.
 
 use keyspace::access::{LfuConfig, lfu_counter, lru_idle_ms};
-use keyspace::listpack::{Backlens, Element, Listpack};
+use keyspace::listpack::{BacklenEncoding, Element, Listpack};
 use keyspace::table::Item;
 use keyspace::{Entry, ValueRef, with_value};
 
 use super::dialect::Dialect;
 use super::format::{encoding, kind, length, opcode};
 use super::types::Codec;
-use crate::pieces::StreamingBuffer;
+use crate::streaming_buffer::StreamingBuffer;
 use keyspace::types::lzf;
 
 /// Strings of up to this many bytes are never compressed.
@@ -41,7 +41,7 @@ pub enum AccessEncoding {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EncodeOptions {
-    /// The RDB format variant to write. It must be able to [represent](super::Features::fit) all encoded values.
+    /// The RDB format variant to write. It must be able to [represent](super::FeatureSummary::fit) all encoded values.
     pub dialect: Dialect,
     /// Whether to compress strings with LZF (`rdbcompression`).
     pub compress: bool,
@@ -59,7 +59,7 @@ impl Default for EncodeOptions {
 pub struct Encoder {
     options: EncodeOptions,
     /// Overrides the dialect's format for *backlens*, the lengths that follow listpack elements.
-    backlens: Option<Backlens>,
+    backlens: Option<BacklenEncoding>,
 }
 
 impl Encoder {
@@ -68,11 +68,11 @@ impl Encoder {
     }
 
     /// Overrides the backlen format, for a reader that is newer than the dialect.
-    pub fn with_backlens(self, backlens: Backlens) -> Self {
+    pub fn with_backlens(self, backlens: BacklenEncoding) -> Self {
         Encoder { backlens: Some(backlens), ..self }
     }
 
-    pub fn backlens(&self) -> Backlens {
+    pub fn backlens(&self) -> BacklenEncoding {
         self.backlens.unwrap_or(self.options.dialect.backlens())
     }
 

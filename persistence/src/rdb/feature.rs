@@ -4,7 +4,7 @@
 use keyspace::{Keyspace, Object, Type, ValueRef, with_type, with_value};
 use std::fmt::Display;
 
-use super::dialect::{Dialect, Fork};
+use super::dialect::{Dialect, ServerFamily};
 use super::types::Codec;
 
 /// A value feature, such as field expiry, that only some dialects support.
@@ -65,20 +65,20 @@ pub struct IncompatibleKey {
 
 /// The features of a value or dataset, summarized by their effect on each dialect. The default means no features.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Features {
+pub struct FeatureSummary {
     /// A bitmask of the dialects that cannot represent the data at all.
     unfit: u16,
     /// A bitmask of the dialects that lack at least one of the features, essential or not.
     lacking: u16,
 }
 
-impl Features {
-    pub fn of(value: &ValueRef<'_>) -> Features {
+impl FeatureSummary {
+    pub fn of(value: &ValueRef<'_>) -> FeatureSummary {
         Feature::of(value).into_iter().collect()
     }
 
     /// Returns the features used by any key. Requires: the caller holds no slot lock.
-    pub fn of_dataset(keyspace: &Keyspace) -> Features {
+    pub fn of_dataset(keyspace: &Keyspace) -> FeatureSummary {
         Feature::all().filter(|feature| (feature.first_key)(keyspace).is_some()).collect()
     }
 
@@ -92,9 +92,9 @@ impl Features {
     }
 }
 
-impl<'f> FromIterator<&'f Feature> for Features {
-    fn from_iter<I: IntoIterator<Item = &'f Feature>>(features: I) -> Features {
-        let mut all = Features::default();
+impl<'f> FromIterator<&'f Feature> for FeatureSummary {
+    fn from_iter<I: IntoIterator<Item = &'f Feature>>(features: I) -> FeatureSummary {
+        let mut all = FeatureSummary::default();
         for feature in features {
             for dialect in Dialect::ALL {
                 all.unfit |= u16::from(!feature.fits(dialect)) << dialect as u8;
@@ -117,7 +117,7 @@ impl Dialect {
     /// Returns this dialect if it can represent `features`, or else the next dialect of the same fork that can. If this
     /// dialect predates the split between Redis and Valkey, `fork` selects the fork. The other fork is used as a last
     /// resort.
-    pub fn or_newer(self, features: Features, fork: Fork) -> Dialect {
+    pub fn or_newer(self, features: FeatureSummary, fork: ServerFamily) -> Dialect {
         let fork = self.fork().unwrap_or(fork);
         let newer = Dialect::ALL.into_iter().filter(|newer| newer.fork() == Some(fork) && newer.reads(self));
         std::iter::once(self)
@@ -129,7 +129,7 @@ impl Dialect {
 
     /// Chooses the dialect in which to send data to a peer of dialect `self`: the oldest one that loses none of the
     /// `features` supported by the peer. Returns `None` if the peer cannot store the data.
-    pub fn form_for(self, features: Features) -> Option<Dialect> {
+    pub fn form_for(self, features: FeatureSummary) -> Option<Dialect> {
         let oldest = if self == Dialect::Redis70 { self } else { Dialect::Redis72 };
         let mut forms = Dialect::ALL.into_iter().filter(|&form| form.reads(oldest) && self.reads(form));
         forms.find(|&form| features.fit(form) && (features.are_in(form) || !features.are_in(self)))
@@ -146,7 +146,7 @@ mod tests {
     use protocol::Slot;
 
     /// Returns the features of plain data, of fields that expire, of an extended stream, and of both.
-    fn samples() -> [Features; 4] {
+    fn samples() -> [FeatureSummary; 4] {
         let of = |types: &[Type]| Feature::all().filter(|feature| types.contains(&feature.of)).collect();
         [of(&[]), of(&[Type::Hash]), of(&[Type::Stream]), of(&[Type::Hash, Type::Stream])]
     }
@@ -167,11 +167,11 @@ mod tests {
     #[test]
     fn a_newer_dialect_is_of_the_same_fork() {
         let [_, timed, _, both] = samples();
-        assert_eq!(Redis72.or_newer(timed, Fork::Redis), Redis74);
-        assert_eq!(Redis72.or_newer(timed, Fork::Valkey), Valkey9);
-        assert_eq!(Valkey8.or_newer(timed, Fork::Redis), Valkey9);
-        assert_eq!(Redis88.or_newer(timed, Fork::Valkey), Redis88);
-        assert_eq!(Valkey9.or_newer(both, Fork::Redis), Valkey9);
+        assert_eq!(Redis72.or_newer(timed, ServerFamily::Redis), Redis74);
+        assert_eq!(Redis72.or_newer(timed, ServerFamily::Valkey), Valkey9);
+        assert_eq!(Valkey8.or_newer(timed, ServerFamily::Redis), Valkey9);
+        assert_eq!(Redis88.or_newer(timed, ServerFamily::Valkey), Redis88);
+        assert_eq!(Valkey9.or_newer(both, ServerFamily::Redis), Valkey9);
     }
 
     #[test]
@@ -180,13 +180,13 @@ mod tests {
         let unfit = || Dialect::ALL.map(|dialect| dialect.first_unfit_key(&keyspace).is_some());
         let lock = |key: &[u8]| keyspace.db(1).unwrap().lock_write(Slot::of(key));
         lock(b"stream").note_extended_stream(b"stream");
-        assert_eq!((unfit(), Features::of_dataset(&keyspace)), ([false; 9], samples()[2]));
+        assert_eq!((unfit(), FeatureSummary::of_dataset(&keyspace)), ([false; 9], samples()[2]));
 
         let mut hash = HashValue::new();
         hash.set_expiring(b"field", b"value", 5, &Limits::default());
         lock(b"k").insert_entry(keyspace::Entry::new(b"k", NewValue::Object(Object::Hash(hash)), None));
         assert_eq!(unfit(), [true, true, false, false, false, true, false, false, false]);
-        assert_eq!(Features::of_dataset(&keyspace), samples()[3]);
+        assert_eq!(FeatureSummary::of_dataset(&keyspace), samples()[3]);
         let IncompatibleKey { key, feature } = Valkey8.first_unfit_key(&keyspace).unwrap();
         assert_eq!(feature.describe(key.escape_ascii()), "hash 'k' has fields that expire");
         assert_eq!(feature.servers(), "Redis 7.4 or Valkey 9");

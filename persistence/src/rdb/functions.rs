@@ -7,7 +7,7 @@ use super::dump::{append_footer, check_footer};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
 use super::format::opcode;
-use super::input::Input;
+use super::input::ChecksumReader;
 
 /// Serializes the source code of function libraries, in the Redis 7.0 format.
 pub fn dump<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
@@ -54,7 +54,7 @@ impl fmt::Display for FunctionsError {
 /// Verifies a payload and returns the code of each library in it.
 pub fn restore(payload: &[u8]) -> Result<Vec<Vec<u8>>, FunctionsError> {
     let (body, _) = check_footer(payload).ok_or(FunctionsError::Footer)?;
-    let mut input = Input::with_buffer(body, body.len());
+    let mut input = ChecksumReader::with_buffer(body, body.len());
     let mut codes = Vec::new();
     while input.offset() < body.len() as u64 {
         match input.u8().map_err(FunctionsError::Broken)? {

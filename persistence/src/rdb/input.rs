@@ -10,7 +10,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// the file may be corrupt.
 const PREALLOCATED_BYTES_MAX: usize = 1 << 20;
 
-pub(crate) struct Input<R> {
+pub(crate) struct ChecksumReader<R> {
     inner: R,
     buffer: Vec<u8>,
     /// The position of the next byte in the buffer.
@@ -22,14 +22,14 @@ pub(crate) struct Input<R> {
     crc: u64,
 }
 
-impl<R: Read> Input<R> {
+impl<R: Read> ChecksumReader<R> {
     pub(crate) fn new(inner: R) -> Self {
-        Input::with_buffer(inner, BUFFER_BYTES)
+        ChecksumReader::with_buffer(inner, BUFFER_BYTES)
     }
 
     pub(crate) fn with_buffer(inner: R, buffer_bytes: usize) -> Self {
         let buffer = Vec::with_capacity(buffer_bytes.clamp(64, BUFFER_BYTES));
-        Input { inner, buffer, at: 0, summed: 0, base: 0, crc: 0 }
+        ChecksumReader { inner, buffer, at: 0, summed: 0, base: 0, crc: 0 }
     }
 
     /// Returns the offset of the next byte in the file.
@@ -175,7 +175,7 @@ impl<R: Read> Input<R> {
     }
 
     /// Resets the offset and checksum, so that a new file can be read from the same reader. Returns the unconsumed
-    /// bytes and the reader, like [`Input::into_parts`].
+    /// bytes and the reader, like [`ChecksumReader::into_parts`].
     pub(crate) fn restart(&mut self) -> (Vec<u8>, &mut R) {
         let unread = self.buffer.drain(..).skip(self.at).collect();
         (self.at, self.summed, self.base, self.crc) = (0, 0, 0, 0);

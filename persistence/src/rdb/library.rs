@@ -11,7 +11,7 @@ pub fn name(code: &[u8]) -> &[u8] {
 /// at the top level or calls `server.register_function`.
 pub fn needs_server_global(code: &[u8]) -> bool {
     let body = &code[code.iter().position(|&byte| byte == b'\n').unwrap_or(code.len())..];
-    let tokens: Vec<&[u8]> = Tokens(body).collect();
+    let tokens: Vec<&[u8]> = LuaTokens(body).collect();
     let token = |at: usize| tokens.get(at).copied().unwrap_or_default();
     // For each open block: whether it is a function.
     let mut blocks = Vec::new();
@@ -51,9 +51,9 @@ pub fn needs_server_global(code: &[u8]) -> bool {
 }
 
 /// An iterator over Lua tokens, skipping comments.
-struct Tokens<'a>(&'a [u8]);
+struct LuaTokens<'a>(&'a [u8]);
 
-impl<'a> Iterator for Tokens<'a> {
+impl<'a> Iterator for LuaTokens<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::dialect::Dialect;
 use super::error::RdbError;
-use super::reader::{Checksum, Event, LoadedEntry, Reader};
+use super::reader::{ChecksumStatus, Event, LoadedEntry, Reader};
 
 /// Receives the contents of an RDB file.
 pub trait Sink {
@@ -78,7 +78,7 @@ pub struct LoadReport {
     pub keys: u64,
     pub empty_keys_skipped: u64,
     pub bytes: u64,
-    pub checksum: Checksum,
+    pub checksum: ChecksumStatus,
 }
 
 /// Loads the file up to and including its EOF opcode and checksum. If the RDB data is an AOF preamble, call

@@ -38,18 +38,18 @@ mod ziplist;
 
 pub use backlens::{backlens_in_payload, depends_on_reader};
 pub use decode::Value;
-pub use dialect::{Dialect, Fork};
+pub use dialect::{Dialect, ServerFamily};
 pub use dump::{
     RestoreError, dump, dump_as, expanded_bytes, restore, restore_unverified, version_of, with_known_version,
 };
 pub use encode::{AccessEncoding, EncodeOptions, Encoder};
 pub use error::{RdbError, Unsupported};
-pub use feature::{Feature, Features, IncompatibleKey};
-pub use keyspace::listpack::Backlens;
+pub use feature::{Feature, FeatureSummary, IncompatibleKey};
+pub use keyspace::listpack::BacklenEncoding;
 pub use load::{LoadError, LoadReport, Sink, load};
-pub use parts::{Part, Payload};
-pub use raw::{Footprint, RawEncoding, Recipient};
-pub use reader::{AccessInfo, Checksum, Event, LoadedEntry, ReadOptions, ReadPhase, Reader, has_magic};
+pub use parts::{ValuePart, DumpPayload};
+pub use raw::{MemoryFootprint, RawEncoding, TargetServer};
+pub use reader::{AccessInfo, ChecksumStatus, Event, LoadedEntry, ReadOptions, ReadPhase, Reader, has_magic};
 pub use scan::{LargeValueInfo, RawKey, ScanMode, ScannedRecord, Scanner, ValueBody};
 pub(crate) use writer::JSON_FIELD;
 pub use writer::{ReplicationInfo, SaveMetadata, Writer};

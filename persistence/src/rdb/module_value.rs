@@ -14,8 +14,8 @@ use super::decode::RdbType;
 use super::encode::{Encoder, put_len};
 use super::error::RdbError;
 use super::format::module;
-use super::input::Input;
-use crate::pieces::StreamingBuffer;
+use super::input::ChecksumReader;
+use crate::streaming_buffer::StreamingBuffer;
 
 impl RdbType {
     /// Returns the encoding version, if this is the module type with the nine-character `name`.
@@ -74,7 +74,7 @@ impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
 }
 
 /// Reads the items of a module value, after its ID. An unexpected item type is an error.
-impl<R: Read> Input<R> {
+impl<R: Read> ChecksumReader<R> {
     pub(crate) fn module_unsigned(&mut self) -> Result<u64, RdbError> {
         self.module_code(module::UINT)?;
         self.len()
@@ -121,7 +121,7 @@ mod tests {
         writer.end();
         assert_eq!(bytes[..9], *b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03");
 
-        let mut input = Input::new(bytes.as_slice());
+        let mut input = ChecksumReader::new(bytes.as_slice());
         let form = RdbType { kind: kind::MODULE_2, module_id: Some(input.len().unwrap()) };
         assert_eq!(["ReJSON-RL", "MBbloom--"].map(|name| form.module_version(name)), [Some(3), None]);
         assert_eq!(input.module_unsigned().unwrap(), u64::MAX);

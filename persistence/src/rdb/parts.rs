@@ -3,12 +3,12 @@
 use std::io::{self, Read};
 
 use super::decode::{Decoder, RdbType, Value, is_value_kind};
-use super::dialect::{Dialect, Fork};
+use super::dialect::{Dialect, ServerFamily};
 use super::dump::check_footer;
 use super::encode::put_len;
 use super::error::RdbError;
 use super::format::{FOOTER_BYTES, kind, opcode};
-use super::input::Input;
+use super::input::ChecksumReader;
 use super::raw::RawEncoding;
 use super::supplement::SUPPLEMENT;
 use super::types::hash::Templates;
@@ -21,7 +21,7 @@ const HEAD_BYTES: u64 = 10;
 const BAD_FOOTER: RdbError =
     RdbError::Corrupt { offset: 0, what: "The DUMP payload has an unknown version or a wrong checksum" };
 
-pub enum Part<'p> {
+pub enum ValuePart<'p> {
     /// The next bytes of a string.
     Text(&'p [u8]),
     /// A whole value.
@@ -33,24 +33,24 @@ pub enum Part<'p> {
 }
 
 /// A DUMP payload with a verified footer.
-pub struct Payload<'p> {
+pub struct DumpPayload<'p> {
     pub form: RawEncoding,
     pub value: &'p [u8],
     /// Extra value state that only Balas reads (see [supplement](super::supplement)). Empty if there is none.
     pub supplement: &'p [u8],
 }
 
-impl<'p> Payload<'p> {
-    pub fn parse(payload: &'p [u8]) -> Result<Payload<'p>, RdbError> {
+impl<'p> DumpPayload<'p> {
+    pub fn parse(payload: &'p [u8]) -> Result<DumpPayload<'p>, RdbError> {
         let (body, dialect) = check_footer(payload).ok_or(BAD_FOOTER)?;
         let form = RawEncoding::of_head(body, dialect)?;
         let (mut value, mut supplement) = (&body[1..], &[][..]);
         if matches!(ValueLayout::of(form.form.kind, dialect), Some(ValueLayout::Stream)) {
-            let mut input = Input::with_buffer(value, value.len());
+            let mut input = ChecksumReader::with_buffer(value, value.len());
             ValueWalker::new(&mut input, &mut Vec::new(), 0).value(form.form.kind, dialect)?;
             (value, supplement) = value.split_at(input.offset() as usize);
         }
-        Ok(Payload { form, value, supplement: supplement.strip_prefix(SUPPLEMENT).unwrap_or_default() })
+        Ok(DumpPayload { form, value, supplement: supplement.strip_prefix(SUPPLEMENT).unwrap_or_default() })
     }
 
     /// Streams a payload of `len` bytes, passing its encoding and a reader for its value to `take`. Does not verify the
@@ -68,7 +68,7 @@ impl<'p> Payload<'p> {
         let is_of_valkey = matches!(head.first(), Some(&(kind::HASH_2 | kind::PATH_HASH)));
         let form = RawEncoding::of_head(
             &head,
-            Dialect::newest_of(if is_of_valkey { Fork::Valkey } else { Fork::Redis }),
+            Dialect::newest_of(if is_of_valkey { ServerFamily::Valkey } else { ServerFamily::Redis }),
         )?;
         take(form, &mut head[1..].chain(&mut body))?;
         let mut footer = [0; FOOTER_BYTES];
@@ -104,7 +104,7 @@ impl<'p> Payload<'p> {
     /// Checks that `self.value` holds exactly one encoded value, with no trailing bytes, so that it can be embedded in
     /// an RDB file.
     pub fn check_length(&self) -> Result<(), RdbError> {
-        let (mut input, kind) = (Input::with_buffer(self.value, self.value.len()), self.form.form.kind);
+        let (mut input, kind) = (ChecksumReader::with_buffer(self.value, self.value.len()), self.form.form.kind);
         if super::types::hash::TEMPLATE_KINDS.contains(&kind) {
             self.form.decode_from(&mut input)?;
         } else {
@@ -125,7 +125,7 @@ impl RawEncoding {
         if !is_value_kind(kind, dialect) {
             return Err(RdbError::UnknownType { offset: 0, kind });
         }
-        let module_id = (kind == kind::MODULE_2).then(|| Input::with_buffer(rest, 0).len()).transpose()?;
+        let module_id = (kind == kind::MODULE_2).then(|| ChecksumReader::with_buffer(rest, 0).len()).transpose()?;
         Ok(RawEncoding { form: RdbType { kind, module_id }, dialect })
     }
 
@@ -146,7 +146,7 @@ impl RawEncoding {
         (text.len() == len).then_some(text)
     }
 
-    fn decode_from(self, input: &mut Input<impl Read>) -> Result<Option<Value>, RdbError> {
+    fn decode_from(self, input: &mut ChecksumReader<impl Read>) -> Result<Option<Value>, RdbError> {
         let (limits, templates) = (&Limits::default(), &Templates::default());
         Decoder { input, limits, dialect: self.dialect, templates }.value(self.form.kind)
     }
@@ -159,11 +159,11 @@ impl RawEncoding {
         self,
         value: &mut dyn Read,
         supplement: &[u8],
-        take: &mut dyn FnMut(Part<'_>),
+        take: &mut dyn FnMut(ValuePart<'_>),
     ) -> Result<(), RdbError> {
-        let (mut input, kind) = (Input::new(value), self.form.kind);
+        let (mut input, kind) = (ChecksumReader::new(value), self.form.kind);
         if kind == kind::STRING {
-            return input.string_in_pieces(|piece| take(Part::Text(piece)));
+            return input.string_in_pieces(|piece| take(ValuePart::Text(piece)));
         }
         // The oldest stream encoding must be decoded whole, because its consumer groups cannot be decoded without the
         // entries.
@@ -171,12 +171,12 @@ impl RawEncoding {
             || ValueLayout::of(kind, self.dialect).and_then(ValueLayout::items).is_none()
         {
             if let Some(value) = self.decode_from(&mut input)? {
-                take(Part::Whole(value));
+                take(ValuePart::Whole(value));
             }
             return Ok(());
         }
         self.parts_of(&mut input, &mut |part| {
-            take(Part::Elements(part));
+            take(ValuePart::Elements(part));
             Ok::<(), RdbError>(())
         })?;
         if self.value_type() == Some(Type::Stream) {
@@ -187,7 +187,7 @@ impl RawEncoding {
             value.read_to_end(&mut rest).map_err(|source| RdbError::Io { offset, source })?;
             let (_, state) = self.decode_tail(&tail, rest.strip_prefix(SUPPLEMENT).unwrap_or(supplement))?;
             if let Some(state) = state {
-                take(Part::StreamState(state));
+                take(ValuePart::StreamState(state));
             }
         }
         Ok(())

@@ -13,9 +13,9 @@ use super::dialect::Dialect;
 use super::dump::dump_as;
 use super::encode::put_len;
 use super::error::RdbError;
-use super::feature::{Feature, Features};
+use super::feature::{Feature, FeatureSummary};
 use super::format::{FOOTER_BYTES, kind};
-use super::input::Input;
+use super::input::ChecksumReader;
 use super::supplement::{self, SUPPLEMENT};
 use super::types::hash::{FIELD_EXPIRY, Templates};
 use super::types::set::MEMBER_EXPIRY;
@@ -28,7 +28,7 @@ const COPY_BYTES: usize = 64 << 10;
 
 /// The kind of server that a value is sent to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Recipient {
+pub enum TargetServer {
     /// A Balas node, which reads all dialects.
     Balas,
     Stock(Dialect),
@@ -44,7 +44,7 @@ pub struct RawEncoding {
 
 /// The memory that a key needs.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Footprint {
+pub struct MemoryFootprint {
     /// The key's size in bytes when stored in Balas.
     pub bytes: u64,
     /// The number of elements outside listpacks and intsets. Other servers allocate each of them separately.
@@ -53,19 +53,19 @@ pub struct Footprint {
     pub omitted_tables: u64,
 }
 
-impl Footprint {
-    pub(super) fn of(key: &[u8], value: Value) -> Footprint {
-        let mut footprint = Footprint::default();
+impl MemoryFootprint {
+    pub(super) fn of(key: &[u8], value: Value) -> MemoryFootprint {
+        let mut footprint = MemoryFootprint::default();
         if let Value::Object(object) = &value
             && matches!(object.encoding_name(), "hashtable" | "skiplist")
         {
             footprint.unpacked_elements = object.len() as u64;
             footprint.omitted_tables = object.is_flat_hashtable().into();
         }
-        Footprint { bytes: value.into_entry(key, None).memory_bytes() as u64, ..footprint }
+        MemoryFootprint { bytes: value.into_entry(key, None).memory_bytes() as u64, ..footprint }
     }
 
-    pub fn include(&mut self, other: Footprint) {
+    pub fn include(&mut self, other: MemoryFootprint) {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.unpacked_elements += other.unpacked_elements;
         self.omitted_tables += other.omitted_tables;
@@ -115,13 +115,13 @@ impl RawEncoding {
 
     /// Returns the reason why `recipient` cannot store this value, such as "has fields that expire, which need …". Does
     /// not check whether a Redis or Valkey server has the required modules.
-    pub fn refusal(self, recipient: Recipient) -> Option<String> {
+    pub fn refusal(self, recipient: TargetServer) -> Option<String> {
         let is_read = |dialect: Dialect| dialect.reads(self.oldest_dialect());
         match (recipient, self.expiry()) {
-            (Recipient::Stock(dialect), Some(feature)) if !feature.fits(dialect) => {
+            (TargetServer::Stock(dialect), Some(feature)) if !feature.fits(dialect) => {
                 Some(format!("has {}, which need {}", feature.what, feature.servers()))
             }
-            (Recipient::Stock(dialect), _) if is_read(dialect) => None,
+            (TargetServer::Stock(dialect), _) if is_read(dialect) => None,
             _ if self.is_supported() => None,
             _ => Some(format!("has the type '{}'", self.form.unsupported()?.type_name()?)),
         }
@@ -129,11 +129,11 @@ impl RawEncoding {
 
     /// Decodes and validates a value. Returns `None` for an empty collection.
     pub fn decode(self, value: &[u8], supplement: &[u8]) -> Result<Option<Value>, RdbError> {
-        let (limits, mut input) = (&Limits::default(), Input::with_buffer(value, value.len()));
+        let (limits, mut input) = (&Limits::default(), ChecksumReader::with_buffer(value, value.len()));
         let (dialect, templates) = (self.dialect, &Templates::default());
         let mut value = Decoder { input: &mut input, limits, dialect, templates }.value(self.form.kind)?;
         if let Some(value) = value.as_mut().filter(|_| !supplement.is_empty()) {
-            supplement::apply(&mut Input::with_buffer(supplement, supplement.len()), value, limits)?;
+            supplement::apply(&mut ChecksumReader::with_buffer(supplement, supplement.len()), value, limits)?;
         }
         Ok(value)
     }
@@ -152,8 +152,8 @@ impl RawEncoding {
         key: &[u8],
         value: &[u8],
         supplement: &[u8],
-    ) -> Result<Option<Footprint>, RdbError> {
-        Ok(self.decode(value, supplement)?.map(|value| Footprint::of(key, value)))
+    ) -> Result<Option<MemoryFootprint>, RdbError> {
+        Ok(self.decode(value, supplement)?.map(|value| MemoryFootprint::of(key, value)))
     }
 
     /// Decodes `count` items of a large value as a standalone value. `head` holds the bytes that precede the count in
@@ -182,7 +182,7 @@ impl RawEncoding {
         tail: &[u8],
         supplement: &[u8],
     ) -> Result<(u64, Option<Value>), RdbError> {
-        let mut input = Input::with_buffer(tail, 0);
+        let mut input = ChecksumReader::with_buffer(tail, 0);
         let len = input.len()?;
         Ok((len, self.decode(&[&[0, 0], &tail[input.offset() as usize..]].concat(), supplement)?))
     }
@@ -194,12 +194,12 @@ impl RawEncoding {
         value: &mut dyn Read,
         take: &mut dyn FnMut(Value) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.parts_of(&mut Input::new(value), take)
+        self.parts_of(&mut ChecksumReader::new(value), take)
     }
 
     pub(super) fn parts_of<E: From<RdbError>>(
         self,
-        input: &mut Input<&mut dyn Read>,
+        input: &mut ChecksumReader<&mut dyn Read>,
         take: &mut dyn FnMut(Value) -> Result<(), E>,
     ) -> Result<(), E> {
         let Some((fields, item)) = ValueLayout::of(self.form.kind, self.dialect).and_then(ValueLayout::items)
@@ -224,10 +224,10 @@ impl RawEncoding {
 
     /// Returns the dialect to convert the value to before sending it to `recipient`, or `None` if it can be sent
     /// unchanged.
-    pub fn conversion(self, recipient: Recipient, value: impl Read, supplement: &[u8]) -> Option<Dialect> {
-        let Recipient::Stock(dialect) = recipient else { return None };
+    pub fn conversion(self, recipient: TargetServer, value: impl Read, supplement: &[u8]) -> Option<Dialect> {
+        let TargetServer::Stock(dialect) = recipient else { return None };
         let has_better_form = !supplement.is_empty() && dialect.reads(Dialect::Redis88);
-        let backlens = backlens_in(self.form.kind, || Input::with_buffer(value, 1024)).ok().flatten();
+        let backlens = backlens_in(self.form.kind, || ChecksumReader::with_buffer(value, 1024)).ok().flatten();
         let would_crash = backlens.is_some_and(|form| form != dialect.backlens());
         (has_better_form || would_crash || !dialect.reads(self.oldest_dialect())).then_some(dialect)
     }
@@ -244,7 +244,7 @@ impl RawEncoding {
             what: "The value cannot be represented in the server's RDB dialect",
         };
         let entry = self.decode(value, supplement)?.ok_or_else(unfit)?.into_entry(&[], None);
-        let dialect = to.form_for(Features::of(&entry.value())).ok_or_else(unfit)?;
+        let dialect = to.form_for(FeatureSummary::of(&entry.value())).ok_or_else(unfit)?;
         Ok(dump_as(entry.value(), dialect.safe_for(to, &entry.value()), true))
     }
 

@@ -9,11 +9,11 @@ use keyspace::evict::Policy;
 use keyspace::types::Limits;
 
 use super::decode::{Decoder, Value, is_value_kind};
-use super::dialect::{Dialect, Fork, Header};
+use super::dialect::{Dialect, ServerFamily, Header};
 use super::error::{RdbError, Unsupported};
 use super::format::{COMPRESSED_MAGIC, REDIS_MAGIC, VALKEY_MAGIC, module, opcode};
-use super::input::Input;
-use super::source::Source;
+use super::input::ChecksumReader;
+use super::source::DecompressingReader;
 use super::supplement::{SUPPLEMENT, apply_field};
 use super::types::hash::Templates;
 
@@ -92,7 +92,7 @@ pub enum Event {
         expire_at_ms: Option<i64>,
     },
     /// The end of the file. This is the last event.
-    Eof(Checksum),
+    Eof(ChecksumStatus),
 }
 
 #[derive(Debug)]
@@ -126,7 +126,7 @@ impl AccessInfo {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Checksum {
+pub enum ChecksumStatus {
     Ok,
     /// The file was saved without a checksum.
     Disabled,
@@ -169,7 +169,7 @@ impl ReadPhase {
 /// Reads one RDB file. It may buffer bytes past the end of the RDB data, which [`Reader::into_parts`] returns.
 pub struct Reader<'r> {
     /// The source is boxed to avoid monomorphizing every decoder for each reader type.
-    pub(super) input: Input<Source<Box<dyn Read + 'r>>>,
+    pub(super) input: ChecksumReader<DecompressingReader<Box<dyn Read + 'r>>>,
     templates: Templates,
     options: ReadOptions,
     version: u32,
@@ -187,7 +187,7 @@ pub struct Reader<'r> {
 
 /// A key's attributes, which precede the key in the file.
 #[derive(Default)]
-pub(super) struct Attributes {
+pub(super) struct KeyAttributes {
     pub expire_at_ms: Option<i64>,
     pub usage: AccessInfo,
     /// The AUX field with extra state for the value.
@@ -199,7 +199,7 @@ pub(super) enum RecordStart {
     /// The key and its value follow in the input.
     Key {
         kind: u8,
-        attributes: Attributes,
+        attributes: KeyAttributes,
     },
     Other(Event),
 }
@@ -207,7 +207,7 @@ pub(super) enum RecordStart {
 impl<'r> Reader<'r> {
     pub fn new(inner: impl Read + 'r, options: ReadOptions) -> Self {
         let inner: Box<dyn Read> = Box::new(inner);
-        let input = Input::new(Source::Plain(inner));
+        let input = ChecksumReader::new(DecompressingReader::Plain(inner));
         Reader {
             input,
             templates: Templates::default(),
@@ -248,7 +248,7 @@ impl<'r> Reader<'r> {
         self.input.inner().compressed_offset().is_some()
     }
 
-    pub(super) fn decoder(&mut self) -> Decoder<'_, Source<Box<dyn Read + 'r>>> {
+    pub(super) fn decoder(&mut self) -> Decoder<'_, DecompressingReader<Box<dyn Read + 'r>>> {
         let Reader { input, options, templates, .. } = self;
         Decoder { input, limits: &options.limits, dialect: self.dialect, templates }
     }
@@ -292,7 +292,7 @@ impl<'r> Reader<'r> {
         };
         let version = std::str::from_utf8(digits).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
         let fits = |dialect: &Dialect| version > 0 && dialect.header().starts_with(VALKEY_MAGIC) == is_valkey;
-        let newest = Dialect::newest_of(if is_valkey { Fork::Valkey } else { Fork::Redis });
+        let newest = Dialect::newest_of(if is_valkey { ServerFamily::Valkey } else { ServerFamily::Redis });
         let guess = (self.options.any_version && version > newest.version().into()).then_some(newest);
         self.dialect =
             Dialect::of_version(version).filter(fits).or(guess).ok_or(RdbError::Version(version))?;
@@ -312,7 +312,7 @@ impl<'r> Reader<'r> {
     #[inline]
     pub(super) fn head(&mut self) -> Result<RecordStart, RdbError> {
         self.start()?;
-        let mut attributes = Attributes::default();
+        let mut attributes = KeyAttributes::default();
         loop {
             self.doing = ReadPhase::ReadType;
             let code = self.input.u8()?;
@@ -343,7 +343,7 @@ impl<'r> Reader<'r> {
         }
     }
 
-    fn attribute(&mut self, code: u8, attributes: &mut Attributes) -> Result<(), RdbError> {
+    fn attribute(&mut self, code: u8, attributes: &mut KeyAttributes) -> Result<(), RdbError> {
         match code {
             opcode::EXPIRETIME => {
                 self.doing = ReadPhase::ReadExpire;
@@ -393,8 +393,8 @@ impl<'r> Reader<'r> {
         }
     }
 
-    fn entry(&mut self, kind: u8, attributes: Attributes) -> Result<Event, RdbError> {
-        let Attributes { expire_at_ms, usage, supplement } = attributes;
+    fn entry(&mut self, kind: u8, attributes: KeyAttributes) -> Result<Event, RdbError> {
+        let KeyAttributes { expire_at_ms, usage, supplement } = attributes;
         self.kind = Some(kind);
         self.doing = ReadPhase::ReadKey;
         let key = self.input.string()?;
@@ -443,16 +443,16 @@ impl<'r> Reader<'r> {
         Ok(Event::ModuleAux { name })
     }
 
-    fn end(&mut self) -> Result<Checksum, RdbError> {
+    fn end(&mut self) -> Result<ChecksumStatus, RdbError> {
         if self.version < FIRST_WITH_CHECKSUM {
-            return Ok(Checksum::Unchecked);
+            return Ok(ChecksumStatus::Unchecked);
         }
         self.doing = ReadPhase::CheckSum;
         if self.is_compressed() {
             // The compressed frame has its own checksum, so the eight RDB checksum bytes are unused. Try to read nine
             // bytes, to verify that the frame ends after them.
             return match self.input.array::<9>() {
-                Err(RdbError::Eof { .. }) => Ok(Checksum::Unchecked),
+                Err(RdbError::Eof { .. }) => Ok(ChecksumStatus::Unchecked),
                 Err(error) => Err(error),
                 Ok(_) => Err(self.input.corrupt("More data follows in the compressed frame")),
             };
@@ -460,9 +460,9 @@ impl<'r> Reader<'r> {
         let expected = self.input.checksum();
         let found = u64::from_le_bytes(self.input.array()?);
         match found {
-            _ if !self.options.verify_checksum => Ok(Checksum::Unchecked),
-            0 => Ok(Checksum::Disabled),
-            _ if found == expected => Ok(Checksum::Ok),
+            _ if !self.options.verify_checksum => Ok(ChecksumStatus::Unchecked),
+            0 => Ok(ChecksumStatus::Disabled),
+            _ if found == expected => Ok(ChecksumStatus::Ok),
             _ => Err(RdbError::Checksum { expected, found }),
         }
     }

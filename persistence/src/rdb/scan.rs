@@ -10,11 +10,11 @@ use super::decode::{RdbType, Value};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
 use super::format::kind;
-use super::input::Input;
-use super::raw::{Footprint, PART_BYTES, RawEncoding};
-use super::reader::{AccessInfo, Attributes, Event, ReadOptions, Reader, RecordStart};
+use super::input::ChecksumReader;
+use super::raw::{MemoryFootprint, PART_BYTES, RawEncoding};
+use super::reader::{AccessInfo, KeyAttributes, Event, ReadOptions, Reader, RecordStart};
 use super::types::hash::TEMPLATE_KINDS;
-use super::walk::{Field, ValueLayout, ValueWalker};
+use super::walk::{FieldEncoding, ValueLayout, ValueWalker};
 
 /// Values larger than this are not buffered, provided that they can be reread from the file.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
@@ -32,7 +32,7 @@ pub struct Scanner<'r> {
     checked: Option<CheckResult>,
 }
 
-type CheckResult = Result<Option<Footprint>, RdbError>;
+type CheckResult = Result<Option<MemoryFootprint>, RdbError>;
 
 /// How a scanner handles large values.
 #[derive(Clone, Copy)]
@@ -78,13 +78,13 @@ impl RawKey<'_> {
     /// Validates the value, unless its type is unsupported or it is too large to decode. Returns its memory footprint,
     /// or `None` for an empty collection, which servers skip when loading. `damaged` maps a decoding error to the
     /// caller's error type.
-    pub fn check<E>(&self, damaged: impl FnOnce(&RdbError) -> E) -> Result<Option<Footprint>, E> {
+    pub fn check<E>(&self, damaged: impl FnOnce(&RdbError) -> E) -> Result<Option<MemoryFootprint>, E> {
         match (self.body, self.checked) {
             (ValueBody::Small(value), _) if self.form.is_supported() => {
                 self.form.check(&self.key, value, &self.supplement).map_err(|error| damaged(&error))
             }
             (_, Some(checked)) => checked.as_ref().copied().map_err(damaged),
-            _ => Ok(Some(Footprint { bytes: self.bytes, ..Footprint::default() })),
+            _ => Ok(Some(MemoryFootprint { bytes: self.bytes, ..MemoryFootprint::default() })),
         }
     }
 
@@ -138,7 +138,7 @@ impl<'r> Scanner<'r> {
 
     /// Returns the next record. Must not be called after an error or [`Event::Eof`].
     pub fn scan(&mut self) -> Result<ScannedRecord<'_>, RdbError> {
-        let (kind, Attributes { expire_at_ms, usage, supplement }) = match self.reader.head()? {
+        let (kind, KeyAttributes { expire_at_ms, usage, supplement }) = match self.reader.head()? {
             RecordStart::Key { kind, attributes } => (kind, attributes),
             RecordStart::Other(event) => return Ok(ScannedRecord::Other(event)),
         };
@@ -205,8 +205,8 @@ impl<'r> Scanner<'r> {
     fn walk_items(
         &mut self,
         form: RawEncoding,
-        head: &[Field],
-        item: &[Field],
+        head: &[FieldEncoding],
+        item: &[FieldEncoding],
         supplement: &[u8],
     ) -> Result<(Option<ValueBody<'static>>, u64), RdbError> {
         let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, u64::MAX);
@@ -256,7 +256,7 @@ impl<'r> Scanner<'r> {
             && let Ok(sum) = self.checked.get_or_insert(Ok(None))
         {
             match decode(&self.value) {
-                Ok(Some(part)) => sum.get_or_insert_default().include(Footprint::of(&[], part)),
+                Ok(Some(part)) => sum.get_or_insert_default().include(MemoryFootprint::of(&[], part)),
                 Ok(None) => {}
                 Err(error) => self.checked = Some(Err(error)),
             }
@@ -276,6 +276,6 @@ impl<'r> Scanner<'r> {
 
 /// Extracts the supplement from an AUX field. Returns `None` if the field belongs to another key.
 fn supplement_of(key: &[u8], field: &[u8]) -> Option<Vec<u8>> {
-    let mut input = Input::with_buffer(field, field.len());
+    let mut input = ChecksumReader::with_buffer(field, field.len());
     (input.string().ok()? == key).then(|| field[input.offset() as usize..].to_vec())
 }

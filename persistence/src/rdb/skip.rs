@@ -5,10 +5,10 @@ use std::io::Read;
 use super::dialect::Dialect;
 use super::error::RdbError;
 use super::format::kind;
-use super::input::Input;
+use super::input::ChecksumReader;
 use super::walk::ValueWalker;
 
-impl<R: Read> Input<R> {
+impl<R: Read> ChecksumReader<R> {
     /// Skips the rest of a value after its type byte and module ID. Returns false if the encoding gives no way to find
     /// the end of the value.
     pub(super) fn skip_value(&mut self, kind: u8, dialect: Dialect) -> Result<bool, RdbError> {

@@ -1,4 +1,4 @@
-//! `Source`: the bytes of an RDB file, with transparent support for Valkey 9.2's whole-file compression.
+//! `DecompressingReader`: the bytes of an RDB file, with transparent support for Valkey 9.2's whole-file compression.
 //!
 //! ```text
 //! | "VCS" | version: 1 | codec: 1 LZ4, 2 Zstandard | 0 | contents: 1 RDB | one frame of the codec |
@@ -13,27 +13,27 @@ use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
 /// The already buffered start of the file, chained with the rest. `Take` serves only as a counter: the number of bytes
 /// read is `u64::MAX` minus its limit.
-type Compressed<R> = Take<Chain<Cursor<Vec<u8>>, R>>;
+type CompressedInput<R> = Take<Chain<Cursor<Vec<u8>>, R>>;
 
-pub(super) enum Source<R: Read> {
+pub(super) enum DecompressingReader<R: Read> {
     Plain(R),
-    Lz4(Box<Lz4Decoder<Compressed<R>>>),
-    Zstd(Box<StreamingDecoder<Compressed<R>, FrameDecoder>>),
-    /// The state after a failed call to [`Source::decompress`].
+    Lz4(Box<Lz4Decoder<CompressedInput<R>>>),
+    Zstd(Box<StreamingDecoder<CompressedInput<R>, FrameDecoder>>),
+    /// The state after a failed call to [`DecompressingReader::decompress`].
     Invalid,
 }
 
-impl<R: Read> Source<R> {
+impl<R: Read> DecompressingReader<R> {
     /// Switches to decompressing the file. `start` must hold all bytes read from the file so far.
     pub(super) fn decompress(&mut self, start: Vec<u8>) -> io::Result<()> {
         let unknown = || io::Error::other("unknown kind of compressed file (VCS)");
-        let Source::Plain(rest) = std::mem::replace(self, Source::Invalid) else { return Err(unknown()) };
+        let DecompressingReader::Plain(rest) = std::mem::replace(self, DecompressingReader::Invalid) else { return Err(unknown()) };
         let (mut file, mut envelope) = (Cursor::new(start).chain(rest).take(u64::MAX), [0; 7]);
         file.read_exact(&mut envelope)?;
         *self = match envelope {
-            [.., 1, 1, 0, 1] => Source::Lz4(Box::new(Lz4Decoder::new(file))),
+            [.., 1, 1, 0, 1] => DecompressingReader::Lz4(Box::new(Lz4Decoder::new(file))),
             [.., 1, 2, 0, 1] => {
-                Source::Zstd(Box::new(StreamingDecoder::new(file).map_err(io::Error::other)?))
+                DecompressingReader::Zstd(Box::new(StreamingDecoder::new(file).map_err(io::Error::other)?))
             }
             _ => return Err(unknown()),
         };
@@ -44,34 +44,34 @@ impl<R: Read> Source<R> {
     #[inline]
     pub(super) fn compressed_offset(&self) -> Option<u64> {
         match self {
-            Source::Lz4(frame) => Some(u64::MAX - frame.get_ref().limit()),
-            Source::Zstd(frame) => Some(u64::MAX - frame.get_ref().limit()),
-            Source::Plain(_) | Source::Invalid => None,
+            DecompressingReader::Lz4(frame) => Some(u64::MAX - frame.get_ref().limit()),
+            DecompressingReader::Zstd(frame) => Some(u64::MAX - frame.get_ref().limit()),
+            DecompressingReader::Plain(_) | DecompressingReader::Invalid => None,
         }
     }
 
     /// Returns a reader for the data after the compressed frame. Any bytes already buffered past the frame are appended
     /// to `unread`.
-    pub(super) fn into_rest(self, unread: &mut Vec<u8>) -> Source<R> {
+    pub(super) fn into_rest(self, unread: &mut Vec<u8>) -> DecompressingReader<R> {
         let file = match self {
-            Source::Lz4(frame) => frame.into_inner(),
-            Source::Zstd(frame) => frame.into_inner(),
-            Source::Plain(_) | Source::Invalid => return self,
+            DecompressingReader::Lz4(frame) => frame.into_inner(),
+            DecompressingReader::Zstd(frame) => frame.into_inner(),
+            DecompressingReader::Plain(_) | DecompressingReader::Invalid => return self,
         };
         let (start, rest) = file.into_inner().into_inner();
         unread.extend_from_slice(&start.get_ref()[start.position() as usize..]);
-        Source::Plain(rest)
+        DecompressingReader::Plain(rest)
     }
 }
 
-impl<R: Read> Read for Source<R> {
+impl<R: Read> Read for DecompressingReader<R> {
     /// Reads RDB data, decompressing it if needed. Verifies a compressed frame's checksum on reaching the end of the
     /// frame.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
-            Source::Plain(file) => file.read(buffer),
-            Source::Lz4(frame) => frame.read(buffer),
-            Source::Zstd(frame) => {
+            DecompressingReader::Plain(file) => file.read(buffer),
+            DecompressingReader::Lz4(frame) => frame.read(buffer),
+            DecompressingReader::Zstd(frame) => {
                 let len = frame.read(buffer)?;
                 let stated =
                     frame.decoder.get_checksum_from_data().filter(|_| len == 0 && !buffer.is_empty());
@@ -80,7 +80,7 @@ impl<R: Read> Read for Source<R> {
                 }
                 Ok(len)
             }
-            Source::Invalid => Ok(0),
+            DecompressingReader::Invalid => Ok(0),
         }
     }
 }

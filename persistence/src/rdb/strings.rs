@@ -6,7 +6,7 @@ use keyspace::types::number::parse_double;
 
 use super::error::RdbError;
 use super::format::{encoding, length};
-use super::input::Input;
+use super::input::ChecksumReader;
 use keyspace::types::lzf;
 
 /// A decoded length prefix: either a length, or the tag of a special string encoding (integer or LZF).
@@ -31,7 +31,7 @@ impl StoredString {
     }
 }
 
-impl<R: Read> Input<R> {
+impl<R: Read> ChecksumReader<R> {
     #[inline]
     pub(super) fn len_or_encoding(&mut self) -> Result<LenOrEncoding, RdbError> {
         let first = self.u8()?;

@@ -14,9 +14,9 @@ use super::decode::Value;
 use super::encode::{Encoder, put_len};
 use super::error::RdbError;
 use super::format::opcode;
-use super::input::Input;
+use super::input::ChecksumReader;
 use super::types::Codec;
-use crate::pieces::StreamingBuffer;
+use crate::streaming_buffer::StreamingBuffer;
 
 /// The name of the AUX field, also used as the marker in a DUMP payload.
 pub(super) const SUPPLEMENT: &[u8; 12] = b"balas-stream";
@@ -49,7 +49,7 @@ impl Encoder {
 
 /// Reads a supplement from `input`, and applies it to `value`.
 pub(super) fn apply(
-    input: &mut Input<impl Read>,
+    input: &mut ChecksumReader<impl Read>,
     value: &mut Value,
     limits: &Limits,
 ) -> Result<(), RdbError> {
@@ -60,6 +60,6 @@ pub(super) fn apply(
 /// Applies the supplement in the AUX field that precedes a key. Ignores a field that names another key, which a
 /// key-filtering tool may have left behind. Returns false if the field is corrupt.
 pub(super) fn apply_field(field: &[u8], key: &[u8], value: &mut Value, limits: &Limits) -> bool {
-    let mut input = Input::with_buffer(field, field.len().clamp(1, 4096));
+    let mut input = ChecksumReader::with_buffer(field, field.len().clamp(1, 4096));
     input.string().is_ok_and(|own| own != key || apply(&mut input, value, limits).is_ok())
 }

@@ -6,11 +6,11 @@ use super::dialect::Dialect;
 use super::encode::put_len;
 use super::error::{RdbError, Unsupported};
 use super::format::{array, encoding, kind, length, module};
-use super::input::Input;
+use super::input::ChecksumReader;
 use super::strings::LenOrEncoding;
 
 #[derive(Clone, Copy)]
-pub(super) enum Field {
+pub(super) enum FieldEncoding {
     Len,
     String,
     Bytes(u64),
@@ -21,11 +21,11 @@ pub(super) enum Field {
 /// The structure of an encoded value.
 #[derive(Clone, Copy)]
 pub(super) enum ValueLayout {
-    Fields(&'static [Field]),
+    Fields(&'static [FieldEncoding]),
     /// `head`, a count, and that many items. Any consecutive run of items forms a valid value of the same type.
     Items {
-        head: &'static [Field],
-        item: &'static [Field],
+        head: &'static [FieldEncoding],
+        item: &'static [FieldEncoding],
     },
     Stream,
     Module,
@@ -33,13 +33,13 @@ pub(super) enum ValueLayout {
     PathHash,
 }
 
-const TIME: Field = Field::Bytes(8);
-const RAW_STREAM_ID: Field = Field::Bytes(16);
-const STREAM_NODE: &[Field] = &[Field::String; 2];
+const TIME: FieldEncoding = FieldEncoding::Bytes(8);
+const RAW_STREAM_ID: FieldEncoding = FieldEncoding::Bytes(16);
+const STREAM_NODE: &[FieldEncoding] = &[FieldEncoding::String; 2];
 
 impl ValueLayout {
     /// Returns the header fields and the per-item fields, if the value can be read in parts.
-    pub(super) fn items(self) -> Option<(&'static [Field], &'static [Field])> {
+    pub(super) fn items(self) -> Option<(&'static [FieldEncoding], &'static [FieldEncoding])> {
         match self {
             ValueLayout::Items { head, item } => Some((head, item)),
             ValueLayout::Stream => Some((&[], STREAM_NODE)),
@@ -51,7 +51,7 @@ impl ValueLayout {
     ///
     /// Requires: `kind` is a value type in `dialect`, other than a template hash.
     pub(super) fn of(kind: u8, dialect: Dialect) -> Option<ValueLayout> {
-        use Field::{Bytes, Len, String, TextDouble};
+        use FieldEncoding::{Bytes, Len, String, TextDouble};
         let items = |item| ValueLayout::Items { head: &[], item };
         Some(match kind {
             kind::LIST | kind::SET | kind::LIST_QUICKLIST => items(&[String]),
@@ -82,7 +82,7 @@ impl ValueLayout {
 
 /// Steps through an encoded value without decoding it, measuring it and optionally copying its bytes.
 pub(super) struct ValueWalker<'w, R> {
-    input: &'w mut Input<R>,
+    input: &'w mut ChecksumReader<R>,
     /// Receives a copy of the bytes read, until `bytes` exceeds `copied_bytes_max`.
     pub copy: &'w mut Vec<u8>,
     copied_bytes_max: u64,
@@ -92,7 +92,7 @@ pub(super) struct ValueWalker<'w, R> {
 }
 
 impl<'w, R: Read> ValueWalker<'w, R> {
-    pub(super) fn new(input: &'w mut Input<R>, copy: &'w mut Vec<u8>, copied_bytes_max: u64) -> Self {
+    pub(super) fn new(input: &'w mut ChecksumReader<R>, copy: &'w mut Vec<u8>, copied_bytes_max: u64) -> Self {
         ValueWalker { input, copy, copied_bytes_max, bytes: 0, module_id: None }
     }
 
@@ -108,7 +108,7 @@ impl<'w, R: Read> ValueWalker<'w, R> {
             Some(ValueLayout::Module) => self.module(),
             Some(ValueLayout::Array) => self.array(),
             Some(ValueLayout::PathHash) => (0..self.len()?)
-                .try_for_each(|_| self.string().and_then(|()| self.items(&[Field::String; 2]))),
+                .try_for_each(|_| self.string().and_then(|()| self.items(&[FieldEncoding::String; 2]))),
             None => {
                 let what = Unsupported::ModulePreRelease;
                 Err(RdbError::Unsupported { offset: self.input.offset(), key: None, what })
@@ -116,12 +116,12 @@ impl<'w, R: Read> ValueWalker<'w, R> {
         }
     }
 
-    pub(super) fn fields(&mut self, fields: &[Field]) -> Result<(), RdbError> {
+    pub(super) fn fields(&mut self, fields: &[FieldEncoding]) -> Result<(), RdbError> {
         fields.iter().try_for_each(|field| match *field {
-            Field::Len => self.len().map(drop),
-            Field::String => self.string(),
-            Field::Bytes(len) => self.stored(len, len),
-            Field::TextDouble => {
+            FieldEncoding::Len => self.len().map(drop),
+            FieldEncoding::String => self.string(),
+            FieldEncoding::Bytes(len) => self.stored(len, len),
+            FieldEncoding::TextDouble => {
                 let len = self.input.u8()?;
                 self.note(&[len]);
                 if len < 253 { self.stored(len.into(), len.into()) } else { Ok(()) }
@@ -130,7 +130,7 @@ impl<'w, R: Read> ValueWalker<'w, R> {
     }
 
     /// Reads a count, followed by that many items.
-    fn items(&mut self, item: &[Field]) -> Result<(), RdbError> {
+    fn items(&mut self, item: &[FieldEncoding]) -> Result<(), RdbError> {
         (0..self.len()?).try_for_each(|_| self.fields(item))
     }
 
@@ -182,7 +182,7 @@ impl<'w, R: Read> ValueWalker<'w, R> {
 
     /// Reads the metadata after a stream's nodes. The stream codec documents the layout.
     pub(super) fn stream_tail(&mut self, kind: u8) -> Result<(), RdbError> {
-        use Field::{Len, String};
+        use FieldEncoding::{Len, String};
         let has_marks = kind >= kind::STREAM_LISTPACKS_2;
         self.fields(if has_marks { &[Len; 8] } else { &[Len; 3] })?;
         for _ in 0..self.len()? {
@@ -221,10 +221,10 @@ impl<'w, R: Read> ValueWalker<'w, R> {
         loop {
             let field = match self.len()? {
                 module::EOF => return Ok(()),
-                module::SINT | module::UINT => Field::Len,
-                module::FLOAT => Field::Bytes(4),
-                module::DOUBLE => Field::Bytes(8),
-                module::STRING => Field::String,
+                module::SINT | module::UINT => FieldEncoding::Len,
+                module::FLOAT => FieldEncoding::Bytes(4),
+                module::DOUBLE => FieldEncoding::Bytes(8),
+                module::STRING => FieldEncoding::String,
                 _ => return Err(self.input.corrupt("Invalid module value")),
             };
             self.fields(&[field])?;

@@ -10,7 +10,7 @@ use super::{Storage, StorageFile};
 
 static FINISHED_SYNCS: AtomicU64 = AtomicU64::new(0);
 
-/// Returns how many syncs this process has completed through [`Disk`]. Used to distinguish a slow disk from a hung one.
+/// Returns how many syncs this process has completed through [`DiskStorage`]. Used to distinguish a slow disk from a hung one.
 pub fn finished_syncs() -> u64 {
     FINISHED_SYNCS.load(Relaxed)
 }
@@ -21,13 +21,13 @@ fn count_sync(_: &()) {
 
 /// Storage rooted at a file system directory.
 #[derive(Clone, Debug)]
-pub struct Disk {
+pub struct DiskStorage {
     root: PathBuf,
 }
 
-impl Disk {
+impl DiskStorage {
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        Disk { root: root.into() }
+        DiskStorage { root: root.into() }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -35,7 +35,7 @@ impl Disk {
     }
 }
 
-impl Storage for Disk {
+impl Storage for DiskStorage {
     type File = Arc<File>;
 
     fn create(&self, name: &str) -> io::Result<Arc<File>> {

@@ -1,4 +1,4 @@
-//! A trait for the file operations that the AOF needs. [`Disk`] uses the file system, [`OverlayStorage`] reads from the
+//! A trait for the file operations that the AOF needs. [`DiskStorage`] uses the file system, [`OverlayStorage`] reads from the
 //! file system but keeps changes in memory, and `tests/support/memory.rs` simulates crashes.
 //!
 //! File names are relative to the data directory, with at most one subdirectory: `appendonlydir/x.aof`.
@@ -8,12 +8,12 @@
 
 mod disk;
 mod replace;
-mod view;
+mod overlay;
 
-pub use disk::{Disk, finished_syncs, parent_dir, sync_dir};
+pub use disk::{DiskStorage, finished_syncs, parent_dir, sync_dir};
 pub use replace::{TemporaryFile, write_atomically};
-pub(crate) use view::grows_beyond;
-pub use view::{OverlayFile, OverlayStorage};
+pub(crate) use overlay::grows_beyond;
+pub use overlay::{OverlayFile, OverlayStorage};
 
 use std::io::{self, Read, Write};
 

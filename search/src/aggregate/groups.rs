@@ -1,7 +1,7 @@
 //! GROUPBY: assigns rows to groups and feeds each group's reducers.
 
 use super::reducers::{Reducer, ReducerState};
-use super::rows::{Rows, read_row, write_value};
+use super::rows::{RowQueue, read_row, write_value};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::expression::{BYTES_PER_WORK, Value};
@@ -11,13 +11,13 @@ use foldhash::fast::FixedState;
 use std::collections::HashMap;
 
 /// A GROUPBY clause. Each output row has the group's keys, followed by one value per reducer.
-pub(super) struct Grouping {
+pub(super) struct GroupByClause {
     pub keys: Vec<usize>,
     pub reducers: Vec<Reducer>,
 }
 
-pub(super) struct Groups<'a> {
-    grouping: &'a Grouping,
+pub(super) struct GroupTable<'a> {
+    grouping: &'a GroupByClause,
     /// Maps each group's encoded GROUPBY keys to the group's index. Indexes are assigned in order of first appearance.
     numbers: HashMap<Box<[u8]>, usize, FixedState>,
     /// The reducer states of all groups: `reducers.len()` consecutive entries per group.
@@ -27,10 +27,10 @@ pub(super) struct Groups<'a> {
     rng: Rng,
 }
 
-impl<'a> Groups<'a> {
-    pub(super) fn new(grouping: &'a Grouping, seed: u64) -> Groups<'a> {
+impl<'a> GroupTable<'a> {
+    pub(super) fn new(grouping: &'a GroupByClause, seed: u64) -> GroupTable<'a> {
         let numbers = HashMap::with_hasher(FixedState::with_seed(seed));
-        Groups { grouping, numbers, states: Vec::new(), key: Writer::default(), rng: Rng::with_seed(seed) }
+        GroupTable { grouping, numbers, states: Vec::new(), key: Writer::default(), rng: Rng::with_seed(seed) }
     }
 
     /// Finds or adds a group, and returns the index of its first entry in `states`.
@@ -50,7 +50,7 @@ impl<'a> Groups<'a> {
     /// Adds a row to its group. If any GROUPBY columns hold lists, the row joins one group for each combination of list
     /// items.
     pub(super) fn add(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
-        let Grouping { keys, reducers } = self.grouping;
+        let GroupByClause { keys, reducers } = self.grouping;
         let lists = keys.iter().map(|&column| row[column].items());
         let combinations =
             lists.clone().fold(1, |count: usize, items| count.saturating_mul(items.len().max(1)));
@@ -73,8 +73,8 @@ impl<'a> Groups<'a> {
     }
 
     /// Merges one shard's partial result. Each row of `part` holds a group's keys and reducer states.
-    pub(super) fn merge(&mut self, mut part: Rows, deadline: &Deadline<'_>) -> Result<(), Error> {
-        let Grouping { keys, reducers } = self.grouping;
+    pub(super) fn merge(&mut self, mut part: RowQueue, deadline: &Deadline<'_>) -> Result<(), Error> {
+        let GroupByClause { keys, reducers } = self.grouping;
         while let Some(mut row) = part.pop(keys.len() + reducers.len(), deadline)? {
             let first = self.find(row[..keys.len()].iter());
             for ((reducer, state), other) in
@@ -90,10 +90,10 @@ impl<'a> Groups<'a> {
         self,
         convert: fn(&Reducer, ReducerState) -> Value,
         deadline: &Deadline<'_>,
-    ) -> Result<Rows, Error> {
+    ) -> Result<RowQueue, Error> {
         let mut keys = vec![Box::default(); self.numbers.len()];
         self.numbers.into_iter().for_each(|(key, number)| keys[number] = key);
-        let mut rows = Rows::default();
+        let mut rows = RowQueue::default();
         let mut states = self.states.into_iter();
         rows.total = keys.len() as u64;
         for key in keys {

@@ -1,9 +1,9 @@
 //! FT.HYBRID: runs a text search and a vector search, fuses their rankings, and aggregates the resulting keys.
 
 use super::Aggregation;
-use super::rows::Rows;
+use super::rows::RowQueue;
 use super::syntax::{AggregateArgs, CursorOptions, bare};
-use super::table::{Column, Table};
+use super::table::{ReplyColumn, ResultTable};
 use crate::arguments::{Args, Cursor, keyword, unsupported};
 use crate::deadline::Deadline;
 use crate::definition::{Definition, FieldKind};
@@ -24,7 +24,7 @@ const VECTOR: usize = 1;
 const COMBINED: usize = 2;
 
 /// The COMBINE method that merges the two rankings.
-enum Fusion {
+enum FusionMethod {
     ReciprocalRank { constant: f64 },
     Linear { weights: [f64; 2] },
 }
@@ -36,7 +36,7 @@ pub struct HybridSearch {
     pub cursor: Option<CursorOptions>,
     pub timeout_ms: Option<u64>,
     metric: Metric,
-    fusion: Fusion,
+    fusion: FusionMethod,
     /// The number of top hits to take from each search.
     window: usize,
     /// The YIELD_SCORE_AS names of the text, vector and combined scores. A name is empty if it was not specified.
@@ -57,7 +57,7 @@ impl HybridSearch {
             cursor: None,
             timeout_ms: None,
             metric: Metric::L2,
-            fusion: Fusion::ReciprocalRank { constant: 60.0 },
+            fusion: FusionMethod::ReciprocalRank { constant: 60.0 },
             window: 20,
             names: Default::default(),
             pipeline: ArgVec::default(),
@@ -187,7 +187,7 @@ impl HybridSearch {
 
     fn parse_fusion(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Error> {
         if cursor.flag("LINEAR") {
-            self.fusion = Fusion::Linear { weights: [0.3, 0.7] };
+            self.fusion = FusionMethod::Linear { weights: [0.3, 0.7] };
         } else if !cursor.flag("RRF") {
             return Err(unsupported("COMBINE", cursor.value("COMBINE")?));
         }
@@ -195,13 +195,13 @@ impl HybridSearch {
         let mut list = Cursor(if is_counted { cursor.list("COMBINE")? } else { &[] });
         while let Some(option) = list.next() {
             match (keyword(option).as_str(), &mut self.fusion) {
-                ("CONSTANT", Fusion::ReciprocalRank { constant }) => {
+                ("CONSTANT", FusionMethod::ReciprocalRank { constant }) => {
                     *constant = list.number_in("CONSTANT", 0.0..=f64::MAX)?
                 }
-                ("ALPHA", Fusion::Linear { weights }) => {
+                ("ALPHA", FusionMethod::Linear { weights }) => {
                     weights[TEXT] = list.number_in("ALPHA", f64::MIN..=f64::MAX)?
                 }
-                ("BETA", Fusion::Linear { weights }) => {
+                ("BETA", FusionMethod::Linear { weights }) => {
                     weights[VECTOR] = list.number_in("BETA", f64::MIN..=f64::MAX)?
                 }
                 ("WINDOW", _) => self.window = list.count_in("WINDOW", 1..=limits::RESULTS)?,
@@ -232,8 +232,8 @@ impl HybridSearch {
                 let (_, scores, combined) = by_key.entry(hit.key()).or_insert((hit, [None; 2], 0.0f64));
                 let score = *scores[search].insert(self.score(search, hit));
                 *combined += match self.fusion {
-                    Fusion::ReciprocalRank { constant } => 1.0 / (constant + f64::from(rank)),
-                    Fusion::Linear { weights } => weights[search] * score,
+                    FusionMethod::ReciprocalRank { constant } => 1.0 / (constant + f64::from(rank)),
+                    FusionMethod::Linear { weights } => weights[search] * score,
                 };
             }
         }
@@ -253,13 +253,13 @@ impl HybridSearch {
     }
 
     /// Builds a table of the keys and scores found by one of the two searches, to be read through a cursor.
-    pub fn table(&self, search: usize, page: &Hits, is_timed_out: &dyn Fn() -> bool) -> Result<Table, Error> {
+    pub fn table(&self, search: usize, page: &Hits, is_timed_out: &dyn Fn() -> bool) -> Result<ResultTable, Error> {
         let deadline = &Deadline::new(is_timed_out);
-        let mut rows = Rows::default();
+        let mut rows = RowQueue::default();
         for hit in &page.hits {
             rows.push(&[Value::Text(hit.key.clone()), Value::Number(self.score(search, hit))], deadline)?;
         }
-        Ok(Table { columns: ["__key", "__score"].map(|name| Column::Named(name.into())).into(), rows })
+        Ok(ResultTable { columns: ["__key", "__score"].map(|name| ReplyColumn::Named(name.into())).into(), rows })
     }
 }
 

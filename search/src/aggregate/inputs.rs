@@ -1,11 +1,11 @@
 //! Builds the row for a matching document, using values from the index and from the key itself.
 
-use super::needs::FirstUse;
+use super::column_usage::FirstUse;
 use super::rows::work;
 use super::stage::{Step, run_steps};
 use crate::deadline::Deadline;
-use crate::definition::{Definition, FieldKind, Location};
-use crate::document::{Document, Source};
+use crate::definition::{Definition, FieldKind, FieldPath};
+use crate::document::{Document, SourceValue};
 use crate::error::Error;
 use crate::expression::{BYTES_PER_WORK, Value};
 use crate::highlight::QueryTerms;
@@ -20,7 +20,7 @@ use std::ops::ControlFlow;
 
 /// Looks up a key and, if it exists, passes its value to a callback. The callback's `bool` argument is true if the key
 /// may have changed since it was indexed.
-pub(super) type KeyReader<'a> = &'a dyn Fn(&[u8], &mut dyn FnMut(Source<'_>, bool)) -> Result<(), Error>;
+pub(super) type KeyReader<'a> = &'a dyn Fn(&[u8], &mut dyn FnMut(SourceValue<'_>, bool)) -> Result<(), Error>;
 
 /// A column value that is available without reading the key.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,24 +31,24 @@ pub(super) enum IndexSource {
     Distance(usize),
     /// The nth field of the schema.
     Field(usize),
-    /// The nth FT.HYBRID value (a score or the rank) stored for the key in [`Inputs::fused`].
+    /// The nth FT.HYBRID value (a score or the rank) stored for the key in [`ColumnSources::fused`].
     Fused(usize),
 }
 
 /// A column value that must be read from the key.
 pub(super) enum KeySource {
     Field {
-        location: Location,
+        location: FieldPath,
         is_numeric: bool,
     },
     /// The JSON array of all matches of a path.
-    Matches(Location),
+    Matches(FieldPath),
     /// A map of all fields of a hash, or of the whole JSON document.
     All,
     MatchedTerms,
 }
 
-pub(super) struct KeyInput {
+pub(super) struct KeyColumn {
     pub column: usize,
     pub from: KeySource,
     pub need: FirstUse,
@@ -56,10 +56,10 @@ pub(super) struct KeyInput {
 
 /// Describes where each input column comes from: the index or the key.
 #[derive(Default)]
-pub(super) struct Inputs {
+pub(super) struct ColumnSources {
     pub from_index: Vec<(usize, IndexSource)>,
     /// The columns to read from the key, sorted by their first use in the pipeline.
-    pub from_key: Vec<KeyInput>,
+    pub from_key: Vec<KeyColumn>,
     /// The indexed fields that the whole pipeline reads. If the aggregation queries the shards in two rounds, this set
     /// includes the fields of both rounds.
     pub fields: FieldSet,
@@ -68,7 +68,7 @@ pub(super) struct Inputs {
     pub fused: BTreeMap<Vec<u8>, [Option<f64>; 4]>,
 }
 
-impl Inputs {
+impl ColumnSources {
     /// Drops unused inputs, and records when each remaining input must be read.
     pub(super) fn schedule(&mut self, needs: &[Option<FirstUse>]) {
         let need_of = |column: usize| needs.get(column).copied().flatten();
@@ -86,7 +86,7 @@ impl Inputs {
     }
 
     /// Returns the entries of `from_key` that the first stage needs.
-    pub(super) fn early(&self) -> &[KeyInput] {
+    pub(super) fn early(&self) -> &[KeyColumn] {
         &self.from_key[..self.from_key.partition_point(|input| input.need.stage == 0)]
     }
 }
@@ -112,7 +112,7 @@ impl MatchedDoc {
 }
 
 pub(super) struct RowLoader<'a> {
-    pub inputs: &'a Inputs,
+    pub inputs: &'a ColumnSources,
     /// The APPLY and FILTER steps of the pipeline's first stage.
     pub steps: &'a [Step],
     pub definition: &'a Definition,
@@ -133,7 +133,7 @@ impl RowLoader<'_> {
         &self,
         row: &mut [Value],
         found: &MatchedDoc,
-        wanted: &[KeyInput],
+        wanted: &[KeyColumn],
     ) -> Result<bool, Error> {
         if found.is_outdated {
             return Ok(self.fill_from_key(row, found, wanted, wanted)? == ControlFlow::Break(true));
@@ -160,8 +160,8 @@ impl RowLoader<'_> {
         &self,
         row: &mut [Value],
         found: &MatchedDoc,
-        next: &[KeyInput],
-        wanted: &[KeyInput],
+        next: &[KeyColumn],
+        wanted: &[KeyColumn],
     ) -> Result<ControlFlow<bool>, Error> {
         let mut exists = Ok(false);
         let mut later = None;
@@ -227,18 +227,18 @@ impl RowLoader<'_> {
         Ok(())
     }
 
-    fn read_source(&self, row: &mut [Value], source: Source<'_>, inputs: &[KeyInput]) -> Result<(), Error> {
+    fn read_source(&self, row: &mut [Value], source: SourceValue<'_>, inputs: &[KeyColumn]) -> Result<(), Error> {
         let as_returned =
             |matches: &[json::View<'_>]| self.request.json_value(matches).flatten().map(Value::Text);
-        for KeyInput { column, from, .. } in inputs {
+        for KeyColumn { column, from, .. } in inputs {
             let value = match (from, source) {
                 (KeySource::Field { location, is_numeric }, _) => value_at(location, *is_numeric, source),
-                (KeySource::Matches(location), Source::Json(root)) => as_returned(&location.select(root)),
-                (KeySource::Matches(_), Source::Hash { .. }) => None,
-                (KeySource::All, Source::Json(root)) => {
+                (KeySource::Matches(location), SourceValue::Json(root)) => as_returned(&location.select(root)),
+                (KeySource::Matches(_), SourceValue::Hash { .. }) => None,
+                (KeySource::All, SourceValue::Json(root)) => {
                     as_returned(&[root.view()]).map(|text| Value::Map(vec![(b"$".to_vec(), text)]))
                 }
-                (KeySource::All, Source::Hash { hash, now_ms }) => {
+                (KeySource::All, SourceValue::Hash { hash, now_ms }) => {
                     let all = hash
                         .live(now_ms)
                         .iter()
@@ -254,7 +254,7 @@ impl RowLoader<'_> {
     }
 
     /// Returns the words in the document's TEXT fields that match a query term, in query order.
-    fn matched_terms(&self, source: Source<'_>) -> Result<Value, Error> {
+    fn matched_terms(&self, source: SourceValue<'_>) -> Result<Value, Error> {
         let mut terms = BTreeSet::new();
         for field in self.definition.fields.iter().filter(|field| field.is_indexed) {
             let FieldKind::Text { is_stemmed, .. } = field.kind else { continue };
@@ -272,12 +272,12 @@ impl RowLoader<'_> {
     }
 }
 
-fn value_at(location: &Location, is_numeric: bool, source: Source<'_>) -> Option<Value> {
+fn value_at(location: &FieldPath, is_numeric: bool, source: SourceValue<'_>) -> Option<Value> {
     match source {
-        Source::Hash { hash, now_ms } => {
+        SourceValue::Hash { hash, now_ms } => {
             let text = hash.live(now_ms).get(&location.identifier)?.to_vec();
             Some(is_numeric.then(|| Value::parse_number(&text)).flatten().unwrap_or(Value::Text(text)))
         }
-        Source::Json(root) => location.select(root).first().copied().map(Value::from),
+        SourceValue::Json(root) => location.select(root).first().copied().map(Value::from),
     }
 }

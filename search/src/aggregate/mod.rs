@@ -13,7 +13,7 @@ mod top;
 mod reducers;
 mod groups;
 mod stage;
-mod needs;
+mod column_usage;
 mod inputs;
 mod table;
 mod syntax;
@@ -25,28 +25,28 @@ mod hybrid;
 
 pub use hybrid::HybridSearch;
 pub use rounds::RoundPlan;
-pub use rows::Rows;
+pub use rows::RowQueue;
 pub use syntax::CursorOptions;
-pub use table::Table;
+pub use table::ResultTable;
 
 use crate::arguments::Args;
 use crate::deadline::Deadline;
 use crate::definition::Definition;
 use crate::error::Error;
 use crate::request::Request;
-use inputs::Inputs;
+use inputs::ColumnSources;
 use protocol::ArgVec;
 use stage::{RunningStage, Stage};
 use syntax::{AggregateArgs, Round};
-use table::Column;
+use table::ReplyColumn;
 
 /// A planned FT.AGGREGATE command.
 pub struct Aggregation {
     request: Request,
-    inputs: Inputs,
+    inputs: ColumnSources,
     /// The stages of the pipeline. Never empty.
     stages: Vec<Stage>,
-    columns: Vec<Column>,
+    columns: Vec<ReplyColumn>,
     /// Whether to keep counting matches after an unsorted LIMIT is reached, so that the reported total is exact.
     is_counted: bool,
     pub cursor: Option<CursorOptions>,
@@ -76,17 +76,17 @@ impl Aggregation {
     }
 
     /// Encodes the result of [`Aggregation::scan`] for the requesting node.
-    pub fn encode(&self, part: &Rows) -> Vec<u8> {
+    pub fn encode(&self, part: &RowQueue) -> Vec<u8> {
         if self.request.node.reads_integers { part.encode() } else { part.rounded().encode() }
     }
 
     /// Merges the shards' results from [`Aggregation::scan`], and runs the remaining stages.
     pub fn finish(
         &self,
-        mut parts: Vec<Rows>,
+        mut parts: Vec<RowQueue>,
         seed: u64,
         is_timed_out: &dyn Fn() -> bool,
-    ) -> Result<Table, Error> {
+    ) -> Result<ResultTable, Error> {
         let deadline = &Deadline::new(is_timed_out);
         let mut rows = if let (Some(selection), 1) = (self.stages[0].selection(), parts.len()) {
             // A single shard's result is already sorted, so skip the merge and only apply the LIMIT offset.
@@ -105,10 +105,10 @@ impl Aggregation {
     fn run_from(
         &self,
         first: usize,
-        mut rows: Rows,
+        mut rows: RowQueue,
         seed: u64,
         deadline: &Deadline<'_>,
-    ) -> Result<Table, Error> {
+    ) -> Result<ResultTable, Error> {
         for stage in &self.stages[first..] {
             let mut run = RunningStage::new(stage, seed, deadline);
             run.total = rows.total;
@@ -117,6 +117,6 @@ impl Aggregation {
             }
             rows = run.into_rows()?;
         }
-        Ok(Table { columns: self.columns.clone(), rows })
+        Ok(ResultTable { columns: self.columns.clone(), rows })
     }
 }

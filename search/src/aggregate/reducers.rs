@@ -2,7 +2,7 @@
 //! the coordinating node merges them.
 
 use super::rows::{Row, work, write_value};
-use super::top::{Selection, TopRows};
+use super::top::{SortAndLimit, TopRows};
 use crate::expression::Value;
 use crate::wire::Writer;
 use fastrand::Rng;
@@ -26,7 +26,7 @@ pub(super) enum Reducer {
     /// Keeps the top rows of a group, projected to `columns`. RANDOM_SAMPLE appends a random sort key to each row.
     Pick {
         columns: Vec<usize>,
-        selection: Selection,
+        selection: SortAndLimit,
         shape: PickOutput,
     },
 }
@@ -249,7 +249,7 @@ impl Reducer {
         })
     }
 
-    fn picks(&self) -> (&Selection, &PickOutput) {
+    fn picks(&self) -> (&SortAndLimit, &PickOutput) {
         let Reducer::Pick { selection, shape, .. } = self else {
             unreachable!("no other reducer keeps rows")
         };

@@ -10,12 +10,12 @@
 //! fingerprint is unchanged, the key still matches, so the second round does not need to rerun the query.
 
 use super::inputs::MatchedDoc;
-use super::rows::Rows;
-use super::stage::{Stage, StageEnd};
+use super::rows::RowQueue;
+use super::stage::{Stage, TerminalStep};
 use super::syntax::Round;
-use super::table::{Column, Table};
-use super::top::{Selection, SortKey};
-use super::{Aggregation, needs};
+use super::table::{ReplyColumn, ResultTable};
+use super::top::{SortAndLimit, SortKey};
+use super::{Aggregation, column_usage};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::expression::Value;
@@ -51,7 +51,7 @@ impl RoundPlan {
 
 impl Aggregation {
     /// Returns the SORTBY or LIMIT of each stage before the first GROUPBY.
-    fn selections(&self) -> Vec<&Selection> {
+    fn selections(&self) -> Vec<&SortAndLimit> {
         self.stages.iter().map_while(Stage::selection).collect()
     }
 
@@ -78,7 +78,7 @@ impl Aggregation {
         if self.args_for_keys.is_some() {
             return Some(RoundPlan { selecting: 0, loading });
         }
-        let selecting = needs::for_selection(&self.stages);
+        let selecting = column_usage::for_selection(&self.stages);
         let has_late_input = self.inputs.from_key.iter().any(|input| !selecting.contains(&input.column));
         let is_sorted = selections.iter().any(|selection| !selection.keys.is_empty());
         (is_sorted && has_late_input).then_some(RoundPlan { selecting: loading, loading: 0 })
@@ -89,7 +89,7 @@ impl Aggregation {
     pub(super) fn narrow(&mut self, stages: usize, round: Round) {
         let width = self.stages[0].width;
         let stages = stages.min(self.selections().len());
-        let all = |keys| StageEnd::Select(Selection::first(usize::MAX, keys));
+        let all = |keys| TerminalStep::Select(SortAndLimit::first(usize::MAX, keys));
         let is_complete = stages == self.stages.len();
         if matches!(round, Round::Select) && self.plan_pages().is_some_and(RoundPlan::has_sorted_pages) {
             self.drop_late_steps();
@@ -108,9 +108,9 @@ impl Aggregation {
         }
         let loads = matches!(round, Round::Load(_));
         if !(loads && is_complete) {
-            self.columns = vec![Column::Hidden; self.stages[0].width];
+            self.columns = vec![ReplyColumn::Hidden; self.stages[0].width];
         }
-        self.inputs.schedule(&needs::of_columns(&self.stages, |_| loads));
+        self.inputs.schedule(&column_usage::of_columns(&self.stages, |_| loads));
         self.round = Some(round);
     }
 
@@ -151,14 +151,14 @@ impl Aggregation {
     pub fn finish_rounds(
         &self,
         rounds: RoundPlan,
-        [mut selected, mut loaded]: [Table; 2],
+        [mut selected, mut loaded]: [ResultTable; 2],
         seed: u64,
         is_timed_out: &dyn Fn() -> bool,
-    ) -> Result<Option<Table>, Error> {
+    ) -> Result<Option<ResultTable>, Error> {
         let deadline = &Deadline::new(is_timed_out);
         let width = self.stages[0].width;
-        let mut rows = Rows::default();
-        let needs = needs::of_columns(&self.stages[..rounds.selecting], |_| false);
+        let mut rows = RowQueue::default();
+        let needs = column_usage::of_columns(&self.stages[..rounds.selecting], |_| false);
         while let Some(before) = selected.rows.pop(width, deadline)? {
             let is_same = |row: &Vec<Value>| {
                 (0..width).all(|column| needs[column].is_none() || row[column] == before[column])

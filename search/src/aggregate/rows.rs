@@ -17,7 +17,7 @@ pub(super) type Row = Vec<Value>;
 
 /// A FIFO queue of serialized rows.
 #[derive(Clone, Default)]
-pub struct Rows {
+pub struct RowQueue {
     /// The total row count before LIMIT and MAX are applied.
     pub(super) total: u64,
     pub(super) len: usize,
@@ -26,7 +26,7 @@ pub struct Rows {
     start: usize,
 }
 
-impl Rows {
+impl RowQueue {
     pub(super) fn push(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
         let before = self.buffer.0.len();
         self.buffer.list(row, write_value);
@@ -46,7 +46,7 @@ impl Rows {
         Ok(Some(row))
     }
 
-    pub(super) fn skip(mut self, count: usize, deadline: &Deadline<'_>) -> Result<Rows, Error> {
+    pub(super) fn skip(mut self, count: usize, deadline: &Deadline<'_>) -> Result<RowQueue, Error> {
         for _ in 0..count.min(self.len) {
             self.pop(1, deadline)?;
         }
@@ -72,21 +72,21 @@ impl Rows {
     }
 
     /// Returns a copy with every [`Value::Integer`] rounded to a double, for nodes that cannot decode that variant.
-    pub(super) fn rounded(&self) -> Rows {
+    pub(super) fn rounded(&self) -> RowQueue {
         let mut input = Reader(&self.buffer.0[self.start..]);
         let mut buffer = Writer::default();
         while let Ok(mut row) = read_row(&mut input) {
             row.iter_mut().for_each(Value::round);
             buffer.list(&row, write_value);
         }
-        Rows { buffer, start: 0, ..*self }
+        RowQueue { buffer, start: 0, ..*self }
     }
 
-    pub fn decode(bytes: &[u8]) -> Option<Rows> {
+    pub fn decode(bytes: &[u8]) -> Option<RowQueue> {
         let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
         let total = input.number()?;
         let len = input.number()?.try_into().ok()?;
-        Some(Rows { total, len, buffer: Writer(input.0.to_vec()), start: 0 })
+        Some(RowQueue { total, len, buffer: Writer(input.0.to_vec()), start: 0 })
     }
 }
 

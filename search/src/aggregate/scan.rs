@@ -3,16 +3,16 @@
 
 use super::Aggregation;
 use super::inputs::{KeyReader, MatchedDoc, RowLoader};
-use super::rows::{Rows, work};
+use super::rows::{RowQueue, work};
 use super::stage::RunningStage;
 use super::syntax::Round;
-use super::top::{Selection, TopRows};
+use super::top::{SortAndLimit, TopRows};
 use crate::deadline::Deadline;
 use crate::definition::Definition;
 use crate::error::Error;
 use crate::expression::Value;
 use crate::highlight::QueryTerms;
-use crate::index::{Index, Visibility};
+use crate::index::{Index, VisibilityFilter};
 use crate::postings::DocId;
 use crate::scoring::Scorer;
 use std::borrow::Cow;
@@ -26,10 +26,10 @@ const DOCUMENTS_PER_SPARE_ROW: usize = 1024;
 /// If the spare rows run out, the sort is repeated with its row limit multiplied by this factor.
 const GROWTH: usize = 16;
 
-struct Scan<'a> {
+struct ShardScan<'a> {
     aggregation: &'a Aggregation,
     loader: RowLoader<'a>,
-    is_visible: Visibility<'a>,
+    is_visible: VisibilityFilter<'a>,
     is_timed_out: &'a dyn Fn() -> bool,
     seed: u64,
 }
@@ -39,11 +39,11 @@ impl Aggregation {
     pub fn scan(
         &self,
         (definition, index): (&Arc<Definition>, &Index),
-        is_visible: Visibility<'_>,
+        is_visible: VisibilityFilter<'_>,
         read_key: KeyReader<'_>,
         seed: u64,
         is_timed_out: &dyn Fn() -> bool,
-    ) -> Result<Rows, Error> {
+    ) -> Result<RowQueue, Error> {
         let Aggregation { request, inputs, .. } = self;
         let stage = &self.stages[0];
         let deadline = &Deadline::new(is_timed_out);
@@ -58,7 +58,7 @@ impl Aggregation {
             read_key,
             deadline,
         };
-        let scan = Scan { aggregation: self, loader, is_visible, is_timed_out, seed };
+        let scan = ShardScan { aggregation: self, loader, is_visible, is_timed_out, seed };
         let has_late_columns = inputs.early().len() < inputs.from_key.len() || self.round.is_some();
         match (&self.round, stage.selection()) {
             (Some(Round::Load(references)), _) => scan.referenced(references),
@@ -70,7 +70,7 @@ impl Aggregation {
     }
 }
 
-impl<'a> Scan<'a> {
+impl<'a> ShardScan<'a> {
     fn start(&self) -> (RunningStage<'a>, Vec<Value>) {
         let stage = &self.aggregation.stages[0];
         (RunningStage::new(stage, self.seed, self.loader.deadline), vec![Value::Missing; stage.width])
@@ -106,7 +106,7 @@ impl<'a> Scan<'a> {
         run.collect(Cow::Borrowed(row)).map(|()| true)
     }
 
-    fn all(&self) -> Result<Rows, Error> {
+    fn all(&self) -> Result<RowQueue, Error> {
         let (mut run, mut row) = self.start();
         let early = self.loader.inputs.early();
         self.for_each_match(|found| {
@@ -122,10 +122,10 @@ impl<'a> Scan<'a> {
         run.into_part()
     }
 
-    fn referenced(&self, references: &[Vec<u8>]) -> Result<Rows, Error> {
+    fn referenced(&self, references: &[Vec<u8>]) -> Result<RowQueue, Error> {
         let RowLoader { index, inputs, deadline, .. } = self.loader;
         let width = self.aggregation.stages[0].width;
-        let mut rows = Rows::default();
+        let mut rows = RowQueue::default();
         let mut row = vec![Value::Missing; width];
         for (place, reference) in references.iter().enumerate() {
             deadline.spend(1 + inputs.fields.len())?;
@@ -141,9 +141,9 @@ impl<'a> Scan<'a> {
     }
 
     /// Sorts the matches using only the first stage's columns, then loads the other columns for the top rows.
-    fn best(&self, best: &Selection) -> Result<Rows, Error> {
+    fn best(&self, best: &SortAndLimit) -> Result<RowQueue, Error> {
         let len = best.end + SPARE_ROWS + self.loader.index.len() / DOCUMENTS_PER_SPARE_ROW;
-        let mut with_spares = Selection::first(len, best.keys.clone());
+        let mut with_spares = SortAndLimit::first(len, best.keys.clone());
         loop {
             let (mut run, mut row) = self.start();
             let mut lacking = best.end;
@@ -170,7 +170,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Returns the top rows, each with its [`MatchedDoc`] appended as extra columns, and the total row count.
-    fn candidates(&self, best: &Selection) -> Result<(TopRows, u64), Error> {
+    fn candidates(&self, best: &SortAndLimit) -> Result<(TopRows, u64), Error> {
         let width = self.aggregation.stages[0].width;
         let early = self.loader.inputs.early();
         let mut top = TopRows::default();

@@ -5,10 +5,10 @@
 //! coordinating node then copies the kept values into the loaded rows and runs the *late* steps: the APPLY steps that
 //! compute all other columns.
 
-use super::rows::Rows;
+use super::rows::RowQueue;
 use super::stage::Step;
-use super::table::Table;
-use super::{Aggregation, needs};
+use super::table::ResultTable;
+use super::{Aggregation, column_usage};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::expression::Value;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 impl Aggregation {
     pub(super) fn drop_late_steps(&mut self) {
-        let kept = needs::for_selection(&self.stages);
+        let kept = column_usage::for_selection(&self.stages);
         for stage in &mut self.stages {
             stage.steps.retain(|step| !matches!(step, Step::Apply(_, column) if !kept.contains(column)));
         }
@@ -28,13 +28,13 @@ impl Aggregation {
     /// that it computes is omitted instead, because the failure may be due to a write made after the cursor was opened.
     pub fn finish_page(
         &self,
-        [mut selected, mut loaded]: [Table; 2],
+        [mut selected, mut loaded]: [ResultTable; 2],
         is_opening: bool,
         is_timed_out: &dyn Fn() -> bool,
-    ) -> Result<Table, Error> {
+    ) -> Result<ResultTable, Error> {
         let deadline = &Deadline::new(is_timed_out);
         let width = self.stages[0].width;
-        let mut rows = Rows::default();
+        let mut rows = RowQueue::default();
         let applies = Vec::from_iter(self.stages.iter().flat_map(|stage| &stage.steps).filter_map(|step| {
             if let Step::Apply(expression, column) = step { Some((expression, *column)) } else { None }
         }));
@@ -42,7 +42,7 @@ impl Aggregation {
         // that writes the column, so that the preceding steps still see the intermediate values.
         let last_applies =
             BTreeMap::from_iter(applies.iter().enumerate().map(|(at, &(_, column))| (column, at)));
-        let kept = needs::for_selection(&self.stages);
+        let kept = column_usage::for_selection(&self.stages);
         let mut next_place = 0;
         while let Some(mut row) = loaded.rows.pop(width + 1, deadline)? {
             let place = row.pop().and_then(|place| place.number()).ok_or(Error::DamagedRows)? as usize;
@@ -65,6 +65,6 @@ impl Aggregation {
             }
             rows.push(&row, deadline)?;
         }
-        Ok(Table { columns: self.columns.clone(), rows })
+        Ok(ResultTable { columns: self.columns.clone(), rows })
     }
 }

@@ -1,9 +1,9 @@
 //! A pipeline stage: per-row steps (APPLY and FILTER), followed by one GROUPBY, SORTBY or LIMIT.
 
-use super::groups::{Grouping, Groups};
+use super::groups::{GroupByClause, GroupTable};
 use super::reducers::Reducer;
-use super::rows::{Rows, work};
-use super::top::{Selection, TopRows};
+use super::rows::{RowQueue, work};
+use super::top::{SortAndLimit, TopRows};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::expression::{Expression, Value};
@@ -15,21 +15,21 @@ pub(super) enum Step {
 }
 
 /// The final operation of a stage, which collects its rows.
-pub(super) enum StageEnd {
-    Group(Grouping),
-    Select(Selection),
+pub(super) enum TerminalStep {
+    Group(GroupByClause),
+    Select(SortAndLimit),
 }
 
 pub(super) struct Stage {
     /// The number of columns in the rows that `steps` operate on.
     pub width: usize,
     pub steps: Vec<Step>,
-    pub end: StageEnd,
+    pub end: TerminalStep,
 }
 
 impl Stage {
-    pub(super) fn selection(&self) -> Option<&Selection> {
-        if let StageEnd::Select(selection) = &self.end { Some(selection) } else { None }
+    pub(super) fn selection(&self) -> Option<&SortAndLimit> {
+        if let TerminalStep::Select(selection) = &self.end { Some(selection) } else { None }
     }
 }
 
@@ -47,9 +47,9 @@ pub(super) fn run_steps(steps: &[Step], row: &mut [Value], deadline: &Deadline<'
 }
 
 enum StageOutput<'a> {
-    Groups(Groups<'a>),
-    Sorted(&'a Selection, TopRows),
-    Unsorted(&'a Selection, Rows),
+    Groups(GroupTable<'a>),
+    Sorted(&'a SortAndLimit, TopRows),
+    Unsorted(&'a SortAndLimit, RowQueue),
 }
 
 /// The state of a running stage.
@@ -64,11 +64,11 @@ pub(super) struct RunningStage<'a> {
 impl<'a> RunningStage<'a> {
     pub(super) fn new(stage: &'a Stage, seed: u64, deadline: &'a Deadline<'a>) -> RunningStage<'a> {
         let collected = match &stage.end {
-            StageEnd::Group(grouping) => StageOutput::Groups(Groups::new(grouping, seed)),
-            StageEnd::Select(selection) if selection.keys.is_empty() => {
-                StageOutput::Unsorted(selection, Rows::default())
+            TerminalStep::Group(grouping) => StageOutput::Groups(GroupTable::new(grouping, seed)),
+            TerminalStep::Select(selection) if selection.keys.is_empty() => {
+                StageOutput::Unsorted(selection, RowQueue::default())
             }
-            StageEnd::Select(selection) => StageOutput::Sorted(selection, TopRows::default()),
+            TerminalStep::Select(selection) => StageOutput::Sorted(selection, TopRows::default()),
         };
         RunningStage { stage, collected, total: 0, deadline }
     }
@@ -103,8 +103,8 @@ impl<'a> RunningStage<'a> {
 
     /// Returns a shard's partial result: either its group states, or its first `selection.end` rows. The LIMIT offset
     /// is applied after merging.
-    pub(super) fn into_part(self) -> Result<Rows, Error> {
-        let mut part = Rows::default();
+    pub(super) fn into_part(self) -> Result<RowQueue, Error> {
+        let mut part = RowQueue::default();
         match self.collected {
             StageOutput::Groups(groups) => return groups.into_rows(Reducer::part, self.deadline),
             StageOutput::Sorted(selection, top) => {
@@ -117,7 +117,7 @@ impl<'a> RunningStage<'a> {
     }
 
     /// Merges in a shard's partial result from [`RunningStage::into_part`].
-    pub(super) fn merge(&mut self, mut part: Rows) -> Result<(), Error> {
+    pub(super) fn merge(&mut self, mut part: RowQueue) -> Result<(), Error> {
         self.total = self.total.saturating_add(part.total);
         match &mut self.collected {
             StageOutput::Groups(groups) => groups.merge(part, self.deadline)?,
@@ -131,7 +131,7 @@ impl<'a> RunningStage<'a> {
         Ok(())
     }
 
-    pub(super) fn into_rows(self) -> Result<Rows, Error> {
+    pub(super) fn into_rows(self) -> Result<RowQueue, Error> {
         let deadline = self.deadline;
         match self.collected {
             StageOutput::Groups(groups) => groups.into_rows(Reducer::result, deadline),

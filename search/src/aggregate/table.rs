@@ -1,6 +1,6 @@
 //! The result table of an aggregation, and its encoding as an FT.AGGREGATE or FT.HYBRID reply.
 
-use super::rows::Rows;
+use super::rows::RowQueue;
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::expression::{BYTES_PER_WORK, Value};
@@ -10,26 +10,26 @@ use std::collections::BTreeSet;
 
 /// How a column appears in the reply.
 #[derive(Clone)]
-pub(super) enum Column {
+pub(super) enum ReplyColumn {
     Named(Vec<u8>),
     Hidden,
     /// A map (from `LOAD *`) whose entries become properties, unless a named column shadows them.
     Pairs,
 }
 
-impl Column {
+impl ReplyColumn {
     pub(super) fn name(&self) -> Option<&Vec<u8>> {
-        if let Column::Named(name) = self { Some(name) } else { None }
+        if let ReplyColumn::Named(name) = self { Some(name) } else { None }
     }
 }
 
 #[derive(Clone, Default)]
-pub struct Table {
-    pub(super) columns: Vec<Column>,
-    pub(super) rows: Rows,
+pub struct ResultTable {
+    pub(super) columns: Vec<ReplyColumn>,
+    pub(super) rows: RowQueue,
 }
 
-impl Table {
+impl ResultTable {
     pub fn len(&self) -> usize {
         self.rows.len
     }
@@ -40,13 +40,13 @@ impl Table {
 
     /// Frees unused memory, and returns the remaining size in bytes.
     pub fn shrink(&mut self) -> usize {
-        let name_bytes: usize = self.columns.iter().filter_map(Column::name).map(Vec::len).sum();
+        let name_bytes: usize = self.columns.iter().filter_map(ReplyColumn::name).map(Vec::len).sum();
         self.rows.shrink() + size_of_val(&self.columns[..]) + name_bytes
     }
 
     /// Returns an empty cursor page that takes over this table's total row count. The table's own total is reset to 0.
-    pub fn start_page(&mut self) -> Table {
-        let mut page = Table::default();
+    pub fn start_page(&mut self) -> ResultTable {
+        let mut page = ResultTable::default();
         page.rows.total = std::mem::take(&mut self.rows.total);
         page
     }
@@ -54,7 +54,7 @@ impl Table {
     /// Moves rows from the front of this table to `page`, until the page has `len` rows.
     pub fn fill(
         &mut self,
-        page: &mut Table,
+        page: &mut ResultTable,
         len: usize,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
@@ -147,7 +147,7 @@ impl Table {
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
         let deadline = &Deadline::new(is_timed_out);
-        let names: BTreeSet<_> = self.columns.iter().filter_map(Column::name).collect();
+        let names: BTreeSet<_> = self.columns.iter().filter_map(ReplyColumn::name).collect();
         let name_bytes: usize = names.iter().map(|name| name.len()).sum();
         while let Some(row) = self.rows.pop(self.columns.len(), deadline)? {
             deadline.spend(name_bytes / BYTES_PER_WORK)?;
@@ -155,8 +155,8 @@ impl Table {
             let mut others = &[][..];
             for (column, value) in self.columns.iter().zip(&row) {
                 match (column, value) {
-                    (Column::Pairs, Value::Map(all)) => others = all,
-                    (Column::Named(name), _) if *value != Value::Missing => pairs.push((name, value)),
+                    (ReplyColumn::Pairs, Value::Map(all)) => others = all,
+                    (ReplyColumn::Named(name), _) if *value != Value::Missing => pairs.push((name, value)),
                     _ => {}
                 }
             }

@@ -13,7 +13,7 @@ pub(super) struct SortKey {
 }
 
 /// A sort order and the range of sorted rows to keep. The sort is stable.
-pub(super) struct Selection {
+pub(super) struct SortAndLimit {
     pub keys: Vec<SortKey>,
     pub start: usize,
     pub end: usize,
@@ -21,9 +21,9 @@ pub(super) struct Selection {
     pub distinct_columns: Option<usize>,
 }
 
-impl Selection {
-    pub(super) fn first(end: usize, keys: Vec<SortKey>) -> Selection {
-        Selection { keys, start: 0, end, distinct_columns: None }
+impl SortAndLimit {
+    pub(super) fn first(end: usize, keys: Vec<SortKey>) -> SortAndLimit {
+        SortAndLimit { keys, start: 0, end, distinct_columns: None }
     }
 
     pub(super) fn compare(&self, a: &[Value], b: &[Value]) -> Ordering {
@@ -46,12 +46,12 @@ pub(super) struct TopRows {
 
 impl TopRows {
     /// Returns false if the row is already known to sort after the selected range.
-    pub(super) fn has_room_for(&self, selection: &Selection, row: &[Value]) -> bool {
+    pub(super) fn has_room_for(&self, selection: &SortAndLimit, row: &[Value]) -> bool {
         let is_before = |last: &Row| selection.compare(row, last).is_lt();
         self.sorted < selection.end || self.rows[..self.sorted].last().is_some_and(is_before)
     }
 
-    pub(super) fn offer(&mut self, selection: &Selection, row: Cow<'_, [Value]>) {
+    pub(super) fn offer(&mut self, selection: &SortAndLimit, row: Cow<'_, [Value]>) {
         if !self.has_room_for(selection, &row) {
             return;
         }
@@ -63,7 +63,7 @@ impl TopRows {
         }
     }
 
-    fn sort(&mut self, selection: &Selection) {
+    fn sort(&mut self, selection: &SortAndLimit) {
         self.rows.sort_by(|a, b| selection.compare(a, b));
         if let Some(width) = selection.distinct_columns {
             let mut seen = BTreeSet::new();
@@ -74,7 +74,7 @@ impl TopRows {
     }
 
     /// Returns the sorted rows, including those before `selection.start`.
-    pub(super) fn into_sorted(mut self, selection: &Selection) -> std::vec::IntoIter<Row> {
+    pub(super) fn into_sorted(mut self, selection: &SortAndLimit) -> std::vec::IntoIter<Row> {
         self.sort(selection);
         self.rows.into_iter()
     }

@@ -9,29 +9,29 @@ use crate::vector::{HnswParams, VectorSpace};
 use std::sync::Arc;
 
 /// A bit set of TEXT fields.
-pub(crate) type TextFields = u128;
+pub(crate) type TextFieldMask = u128;
 
 /// The location of a value within a key: a hash field or a JSON path.
 #[derive(Clone, Debug)]
-pub(crate) struct Location {
+pub(crate) struct FieldPath {
     /// The hash field's name, or the JSON path's source text.
     pub identifier: Vec<u8>,
     pub path: Option<Arc<json::Path>>,
 }
 
-impl PartialEq for Location {
-    fn eq(&self, other: &Location) -> bool {
+impl PartialEq for FieldPath {
+    fn eq(&self, other: &FieldPath) -> bool {
         self.identifier == other.identifier
     }
 }
 
-impl Location {
-    pub(crate) fn parse(identifier: &[u8], key_type: KeyType) -> Result<Location, Error> {
+impl FieldPath {
+    pub(crate) fn parse(identifier: &[u8], key_type: KeyType) -> Result<FieldPath, Error> {
         let path = match key_type {
             KeyType::Hash => None,
             KeyType::Json => Some(json::Path::parse(identifier).map_err(|_| Error::Path(identifier.into()))?),
         };
-        Ok(Location { identifier: identifier.to_vec(), path: path.map(Arc::new) })
+        Ok(FieldPath { identifier: identifier.to_vec(), path: path.map(Arc::new) })
     }
 
     pub(crate) fn select<'a>(&self, document: &'a json::Value) -> Vec<json::View<'a>> {
@@ -73,7 +73,7 @@ impl FieldKind {
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Field {
-    pub location: Location,
+    pub location: FieldPath,
     /// The name by which queries refer to the field: its AS alias, or else its identifier.
     pub name: Vec<u8>,
     pub kind: FieldKind,
@@ -117,7 +117,7 @@ impl Field {
             _ => return Err(Error::FieldType(name.into())),
         };
         let mut field = Field {
-            location: Location::parse(identifier, key_type)?,
+            location: FieldPath::parse(identifier, key_type)?,
             name: name.to_vec(),
             kind,
             is_sortable: false,
@@ -136,8 +136,8 @@ impl Field {
         Ok(field)
     }
 
-    /// Returns this field's bit in a [`TextFields`] set, or 0 if it is not a TEXT field.
-    pub(crate) fn text_bit(&self) -> TextFields {
+    /// Returns this field's bit in a [`TextFieldMask`] set, or 0 if it is not a TEXT field.
+    pub(crate) fn text_bit(&self) -> TextFieldMask {
         if let FieldKind::Text { number, .. } = self.kind { 1 << number } else { 0 }
     }
 

@@ -4,7 +4,7 @@ mod vector;
 mod field;
 mod rules;
 
-pub(crate) use field::{Field, FieldKind, Location, TextFields};
+pub(crate) use field::{Field, FieldKind, FieldPath, TextFieldMask};
 pub(crate) use rules::DocumentProperties;
 
 use crate::arguments::{Args, Cursor, keyword};
@@ -216,16 +216,16 @@ impl Definition {
         self.options.contains(&option)
     }
 
-    pub(crate) fn text_fields(&self, test: impl Fn(&Field) -> bool) -> TextFields {
+    pub(crate) fn text_fields(&self, test: impl Fn(&Field) -> bool) -> TextFieldMask {
         self.fields.iter().filter(|field| test(field)).fold(0, |set, field| set | field.text_bit())
     }
 
-    pub(crate) fn stemmed_fields(&self) -> TextFields {
+    pub(crate) fn stemmed_fields(&self) -> TextFieldMask {
         self.text_fields(|field| matches!(field.kind, FieldKind::Text { is_stemmed: true, .. }))
     }
 
     /// Returns the set of TEXT fields with these names, or `None` if `names` is empty.
-    pub(crate) fn text_fields_named(&self, names: Args<'_>) -> Option<TextFields> {
+    pub(crate) fn text_fields_named(&self, names: Args<'_>) -> Option<TextFieldMask> {
         (!names.is_empty()).then(|| self.text_fields(|field| names.contains(&&field.name[..])))
     }
 

@@ -1,8 +1,8 @@
 //! Index options that are evaluated for each document: FILTER, LANGUAGE_FIELD, SCORE_FIELD and PAYLOAD_FIELD.
 
-use super::{Definition, Field, FieldKind, KeyType, Location};
+use super::{Definition, Field, FieldKind, KeyType, FieldPath};
 use crate::error::Error;
-use crate::expression::{Expression, Name, Operand, Value};
+use crate::expression::{Expression, UnresolvedName, Operand, Value};
 use crate::limits;
 use crate::words::Language;
 
@@ -11,7 +11,7 @@ use crate::words::Language;
 pub(crate) struct RuleInput {
     /// The name of a schema field, or else a hash field or JSON path.
     pub name: Vec<u8>,
-    pub location: Location,
+    pub location: FieldPath,
     is_numeric: bool,
 }
 
@@ -41,7 +41,7 @@ impl DocumentRules {
         if self.inputs.len() == limits::FIELDS {
             return Err(Error::Limit { what: "fields in FILTER", limit: limits::FIELDS });
         }
-        let location = Location::parse(name, KeyType::Hash)?;
+        let location = FieldPath::parse(name, KeyType::Hash)?;
         self.inputs.push(RuleInput { name: name.to_vec(), location, is_numeric: false });
         Ok(self.inputs.len() - 1)
     }
@@ -50,15 +50,15 @@ impl DocumentRules {
     pub(super) fn resolve(&mut self, fields: &[Field], key_type: KeyType) -> Result<(), Error> {
         if let Some(text) = self.filter.clone() {
             self.condition = Some(Expression::parse(&text, &mut |name| match name {
-                Name::Property(name) => self.input(name).map(Operand::Column),
-                Name::Parameter(name) => Err(Error::NoParameter(name.into())),
-                Name::MatchedTerms => Ok(Operand::Constant(Value::Null)),
+                UnresolvedName::Property(name) => self.input(name).map(Operand::Column),
+                UnresolvedName::Parameter(name) => Err(Error::NoParameter(name.into())),
+                UnresolvedName::MatchedTerms => Ok(Operand::Constant(Value::Null)),
             })?);
         }
         for input in &mut self.inputs {
             let field = fields.iter().find(|field| field.name == input.name);
             input.location =
-                Location::parse(field.map_or(&input.name, |field| &field.location.identifier), key_type)?;
+                FieldPath::parse(field.map_or(&input.name, |field| &field.location.identifier), key_type)?;
             input.is_numeric = field.is_some_and(|field| field.kind == FieldKind::Numeric);
         }
         Ok(())

@@ -21,20 +21,20 @@ const TOO_LARGE: Error =
 
 /// A name in an expression that the caller must resolve.
 #[derive(Clone, Copy)]
-pub enum Name<'a> {
+pub enum UnresolvedName<'a> {
     Property(&'a [u8]),
     Parameter(&'a [u8]),
     MatchedTerms,
 }
 
-/// What a [`Name`] resolves to.
+/// What a [`UnresolvedName`] resolves to.
 pub enum Operand {
     /// An index into the row.
     Column(usize),
     Constant(Value),
 }
 
-pub type Resolver<'r> = &'r mut dyn FnMut(Name<'_>) -> Result<Operand, Error>;
+pub type Resolver<'r> = &'r mut dyn FnMut(UnresolvedName<'_>) -> Result<Operand, Error>;
 
 #[derive(Clone, Copy, Debug)]
 enum Operator {
@@ -94,19 +94,19 @@ impl Expression {
     }
 
     pub fn evaluate_until(&self, row: &[Value], deadline: &Deadline<'_>) -> Result<Value, Error> {
-        let mut evaluation = Evaluation { row, bytes: 0 };
+        let mut evaluation = Evaluator { row, bytes: 0 };
         let value = evaluation.value(&self.0)?.into_owned();
         deadline.spend(1 + evaluation.bytes / BYTES_PER_WORK).map(|()| value)
     }
 }
 
-struct Evaluation<'a> {
+struct Evaluator<'a> {
     row: &'a [Value],
     /// The total size in bytes of the values evaluated so far, used as an estimate of both time and memory.
     bytes: usize,
 }
 
-impl<'a> Evaluation<'a> {
+impl<'a> Evaluator<'a> {
     fn value(&mut self, node: &'a Node) -> Result<Cow<'a, Value>, Error> {
         let value = match node {
             Node::Constant(value) => Cow::Borrowed(value),

@@ -1,7 +1,7 @@
 //! Parses an expression by precedence climbing.
 
 use super::functions::Function;
-use super::{Name, Node, Operand, Operator, Resolver, TOO_LARGE, Value};
+use super::{UnresolvedName, Node, Operand, Operator, Resolver, TOO_LARGE, Value};
 use crate::error::Error;
 use crate::limits;
 use std::cmp::Ordering;
@@ -130,14 +130,14 @@ impl<'a> Parser<'a, '_> {
             }
             Some(sigil @ (b'@' | b'$')) => match &self.unescape_while(is_name_byte)[..] {
                 [] => Err(self.error_at(start, "expected a name")),
-                name if sigil == b'@' => self.named(Name::Property(name), name),
-                name => self.named(Name::Parameter(name), name),
+                name if sigil == b'@' => self.named(UnresolvedName::Property(name), name),
+                name => self.named(UnresolvedName::Parameter(name), name),
             },
             _ => Err(self.error_at(start, "expected a value")),
         }
     }
 
-    fn named(&mut self, name: Name<'_>, text: &[u8]) -> Result<Node, Error> {
+    fn named(&mut self, name: UnresolvedName<'_>, text: &[u8]) -> Result<Node, Error> {
         match (self.resolve)(name)? {
             Operand::Column(column) => Ok(Node::Column(column, text.into())),
             Operand::Constant(value) => {
@@ -172,7 +172,7 @@ impl<'a> Parser<'a, '_> {
         }
         let mut arguments = self.arguments()?;
         if name == b"matched_terms" {
-            arguments.insert(0, self.named(Name::MatchedTerms, &name)?);
+            arguments.insert(0, self.named(UnresolvedName::MatchedTerms, &name)?);
         }
         let call = match &name[..] {
             b"exists" => <[Node; 1]>::try_from(arguments).ok().map(|[inner]| Node::Exists(Box::new(inner))),

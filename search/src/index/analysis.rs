@@ -2,7 +2,7 @@
 //! not modify the index, so it can fail safely and needs no lock.
 
 use super::Index;
-use super::summaries::{GAP, TextHead, TextSummary};
+use super::summaries::{GAP, TextFingerprint, TextSummary};
 use crate::definition::{Field, FieldKind};
 use crate::document::{Document, RawValue};
 use crate::error::DocumentError;
@@ -22,7 +22,7 @@ use std::hash::{BuildHasher, Hash, Hasher};
 /// The approximate memory needed to analyze a text, as a multiple of its size.
 const MEMORY_FACTOR: usize = 12;
 
-pub(super) enum Value {
+pub(super) enum AnalyzedValue {
     Missing,
     /// JSON's null, or an empty array.
     Null,
@@ -41,13 +41,13 @@ pub(super) enum Value {
 
 pub(super) struct AnalyzedValues {
     /// One value per field, in schema order.
-    pub values: Vec<Value>,
+    pub values: Vec<AnalyzedValue>,
     pub score: f64,
     pub payload: Option<SmallBytes>,
 }
 
 /// A document that is ready for [`Index::apply`].
-pub struct Analysis {
+pub struct AnalyzedDocument {
     /// The document's existing ID, or the ID that it will be assigned.
     pub(super) doc: DocId,
     /// `None` if the definition's FILTER rejects the document.
@@ -56,12 +56,12 @@ pub struct Analysis {
 
 impl Index {
     /// Prepares a document for indexing. This is the slow, read-only part of [`Index::put`].
-    pub fn analyze(&self, key: &[u8], document: Document) -> Analysis {
+    pub fn analyze(&self, key: &[u8], document: Document) -> AnalyzedDocument {
         self.analyze_only(key, document, None)
     }
 
     /// Like [`Index::analyze`], but if `fields` is set, skips the TEXT and TAG fields that are not in it.
-    pub(super) fn analyze_only(&self, key: &[u8], document: Document, fields: Option<&FieldSet>) -> Analysis {
+    pub(super) fn analyze_only(&self, key: &[u8], document: Document, fields: Option<&FieldSet>) -> AnalyzedDocument {
         let doc = self.records.find(key).unwrap_or_else(|| self.records.next_number());
         let content = document.properties(&self.definition, key).map(|properties| {
             let analyzer = Analyzer { index: self, doc, language: properties.language, fields };
@@ -72,7 +72,7 @@ impl Index {
                 payload: properties.payload.as_deref().map(SmallBytes::new),
             })
         });
-        Analysis { doc, content: content.transpose() }
+        AnalyzedDocument { doc, content: content.transpose() }
     }
 }
 
@@ -84,15 +84,15 @@ struct Analyzer<'a> {
 }
 
 impl Analyzer<'_> {
-    fn value(&self, place: usize, raw: RawValue) -> Result<Value, DocumentError> {
+    fn value(&self, place: usize, raw: RawValue) -> Result<AnalyzedValue, DocumentError> {
         let field = &self.index.definition.fields[place];
         let strings = match raw {
-            RawValue::Missing => return Ok(Value::Missing),
+            RawValue::Missing => return Ok(AnalyzedValue::Missing),
             RawValue::Numbers(numbers, rest) if field.kind == FieldKind::Numeric => {
-                return Ok(Value::Numbers(numbers, rest));
+                return Ok(AnalyzedValue::Numbers(numbers, rest));
             }
             RawValue::Numbers(..) => return Err(DocumentError::JsonType((&field.name).into())),
-            RawValue::Strings(strings) if strings.is_empty() => return Ok(Value::Null),
+            RawValue::Strings(strings) if strings.is_empty() => return Ok(AnalyzedValue::Null),
             RawValue::Strings(strings) => strings,
         };
         match field.kind {
@@ -100,16 +100,16 @@ impl Analyzer<'_> {
             FieldKind::Numeric => {
                 let value = expression::Value::parse_number(&strings[0]);
                 let value = value.ok_or_else(|| DocumentError::Number((&*strings[0]).into()))?;
-                Ok(Value::Numbers(Vec::from_iter(value.number()), value.rest()))
+                Ok(AnalyzedValue::Numbers(Vec::from_iter(value.number()), value.rest()))
             }
             FieldKind::Geo => {
                 let scores = strings
                     .iter()
                     .map(|text| geo_score(text).ok_or_else(|| DocumentError::Geo((&**text).into())));
-                Ok(Value::Numbers(scores.collect::<Result<_, _>>()?, None))
+                Ok(AnalyzedValue::Numbers(scores.collect::<Result<_, _>>()?, None))
             }
             FieldKind::Vector { space, .. } => vectors(&space, strings),
-            _ if self.fields.is_some_and(|fields| !fields.contains(&place)) => Ok(Value::Unchanged),
+            _ if self.fields.is_some_and(|fields| !fields.contains(&place)) => Ok(AnalyzedValue::Unchanged),
             FieldKind::Tag { .. } | FieldKind::Text { .. } => {
                 self.strings(place, &strings).ok_or_else(|| DocumentError::Words((&field.name).into()))
             }
@@ -117,18 +117,18 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes a TEXT or TAG value. Returns `None` if it exceeds a limit. Requires: `strings` is not empty.
-    fn strings(&self, place: usize, strings: &[SharedBytes]) -> Option<Value> {
+    fn strings(&self, place: usize, strings: &[SharedBytes]) -> Option<AnalyzedValue> {
         let field = &self.index.definition.fields[place];
         let mut hasher = self.index.hasher.build_hasher();
         strings.iter().for_each(|text| (self.language, &**text).hash(&mut hasher));
         let mut summary =
-            TextSummary { head: TextHead::new(hasher.finish(), &strings[0]), ..TextSummary::default() };
+            TextSummary { head: TextFingerprint::new(hasher.finish(), &strings[0]), ..TextSummary::default() };
         if self.index.columns[place]
             .summaries
             .head(self.doc)
             .is_some_and(|known| known.hash == summary.head.hash)
         {
-            return Some(Value::Unchanged);
+            return Some(AnalyzedValue::Unchanged);
         }
         let bytes = Some(strings.iter().map(|text| text.len()).sum::<usize>())
             .filter(|&bytes| bytes <= limits::FIELD_BYTES)?;
@@ -151,7 +151,7 @@ impl Analyzer<'_> {
                 SmallBytes::new(&lower_case(first.to_vec()))
             }
         });
-        Some(Value::Strings { summary, segment, sort_text })
+        Some(AnalyzedValue::Strings { summary, segment, sort_text })
     }
 
     /// Returns the words with their positions, or `None` if there are too many.
@@ -233,11 +233,11 @@ fn geo_score(text: &[u8]) -> Option<f64> {
     Some(Point::new(degrees(&text[..at])?, degrees(&text[at + 1..])?)?.score())
 }
 
-fn vectors(space: &VectorSpace, all: Vec<SharedBytes>) -> Result<Value, DocumentError> {
+fn vectors(space: &VectorSpace, all: Vec<SharedBytes>) -> Result<AnalyzedValue, DocumentError> {
     let mut all = all.into_iter().map(|bytes| vector(space, bytes)).collect::<Result<Vec<_>, _>>()?;
     all.sort_unstable_by(|a, b| a.bytes[..].cmp(&b.bytes[..]));
     all.dedup_by(|a, b| *a.bytes == *b.bytes);
-    Ok(Value::Vectors(all))
+    Ok(AnalyzedValue::Vectors(all))
 }
 
 fn vector(space: &VectorSpace, bytes: SharedBytes) -> Result<Vector, DocumentError> {

@@ -4,7 +4,7 @@ use super::Index;
 use crate::deadline::Deadline;
 use crate::doc_set::{DocSet, DocSetBuilder};
 use crate::error::Error;
-use crate::inverted::{Cursor, List, gallop};
+use crate::inverted::{Cursor, PostingList, gallop};
 use crate::postings::DocId;
 use std::cell::OnceCell;
 
@@ -18,7 +18,7 @@ const SKIP_FACTOR: usize = 32;
 /// The number of documents tested between deadline checks.
 const FILTER_STEP: usize = 256;
 
-pub(super) struct Batch<'a> {
+pub(super) struct DocBatch<'a> {
     /// Sorted and not empty. Callbacks identify a document by its index in this slice.
     pub docs: &'a [DocId],
     /// The estimated number of matches in the whole index, extrapolated from this batch.
@@ -33,12 +33,12 @@ fn span(docs: &[DocId]) -> usize {
     (docs[docs.len() - 1] - docs[0]) as usize + 1
 }
 
-impl<'a> Batch<'a> {
+impl<'a> DocBatch<'a> {
     /// Creates a batch. `end` is an exclusive upper bound on the index's document IDs.
-    fn new(docs: &'a [DocId], end: usize, deadline: &'a Deadline<'a>) -> Batch<'a> {
+    fn new(docs: &'a [DocId], end: usize, deadline: &'a Deadline<'a>) -> DocBatch<'a> {
         debug_assert!(u16::try_from(docs.len()).is_ok(), "a place has 16 bits");
         debug_assert!(docs.is_sorted_by(|a, b| a < b));
-        Batch { docs, density: docs.len() * end / span(docs), table: OnceCell::new(), deadline }
+        DocBatch { docs, density: docs.len() * end / span(docs), table: OnceCell::new(), deadline }
     }
 
     fn table(&self) -> &[(u32, u32)] {
@@ -56,7 +56,7 @@ impl<'a> Batch<'a> {
     #[inline(always)]
     pub(super) fn join<'l>(
         &self,
-        list: &List<'l>,
+        list: &PostingList<'l>,
         mut visit: impl FnMut(usize, &mut Cursor<'l>),
     ) -> Result<(), Error> {
         let docs = self.docs;
@@ -118,10 +118,10 @@ impl SearchContext<'_> {
         &self,
         docs: &DocSet,
         lists: usize,
-        mut visit: impl FnMut(&Batch<'_>) -> Result<(), E>,
+        mut visit: impl FnMut(&DocBatch<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let len = (lists * 16).clamp(BATCH_LEN, MAX_BATCH_LEN);
         let end = self.index.records.slab.end();
-        docs.try_chunks(len, |docs| visit(&Batch::new(docs, end, self.deadline)))
+        docs.try_chunks(len, |docs| visit(&DocBatch::new(docs, end, self.deadline)))
     }
 }

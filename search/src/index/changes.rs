@@ -1,8 +1,8 @@
 //! Detects whether a key has changed in a way that affects a query.
 
 use super::Index;
-use super::analysis::Value;
-use super::column::Column;
+use super::analysis::AnalyzedValue;
+use super::column::FieldIndex;
 use crate::document::Document;
 use crate::error::Error;
 use crate::hits::{Hit, SortValue};
@@ -11,7 +11,7 @@ use crate::query::FieldSet;
 use crate::request::{Request, SortKey};
 use std::hash::{BuildHasher, Hash, Hasher};
 
-impl Column {
+impl FieldIndex {
     fn vectors_of(&self, doc: DocId) -> impl Iterator<Item = &[u8]> {
         self.vector_ids.of(doc).iter().filter_map(|&id| Some(self.vectors.as_ref()?.bytes(id)))
     }
@@ -21,17 +21,17 @@ impl Column {
     }
 
     /// Whether `value` and the document's indexed value are indistinguishable to queries.
-    fn agrees(&self, doc: DocId, value: &Value) -> bool {
+    fn agrees(&self, doc: DocId, value: &AnalyzedValue) -> bool {
         match value {
-            Value::Missing | Value::Null => {
+            AnalyzedValue::Missing | AnalyzedValue::Null => {
                 self.summaries.head(doc).is_none()
                     && self.numbers.of(doc).is_empty()
                     && self.vector_ids.of(doc).is_empty()
                     && self
                         .is_missing(doc)
-                        .is_none_or(|is_missing| is_missing == matches!(value, Value::Missing))
+                        .is_none_or(|is_missing| is_missing == matches!(value, AnalyzedValue::Missing))
             }
-            Value::Vectors(vectors) => self.vectors_of(doc).eq(vectors.iter().map(|vector| &*vector.bytes)),
+            AnalyzedValue::Vectors(vectors) => self.vectors_of(doc).eq(vectors.iter().map(|vector| &*vector.bytes)),
             _ => self.has(doc, value),
         }
     }

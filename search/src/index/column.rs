@@ -1,6 +1,6 @@
 //! The index of one field.
 
-use super::analysis::Value;
+use super::analysis::AnalyzedValue;
 use super::records::DocTable;
 use super::summaries::TextSummaries;
 use crate::definition::{Field, FieldKind};
@@ -11,7 +11,7 @@ use crate::postings::DocId;
 use crate::shared::{CowArc, SmallBytes};
 use crate::slab::Slab;
 use crate::sorted::{KeyedId, SortedList};
-use crate::vector::{Vector, VectorId, Vectors};
+use crate::vector::{Vector, VectorId, VectorStore};
 use keyspace::types::allocated;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ impl<T: Copy + Default> DocValues<T> {
 
 /// The index data for one schema field. Only the members that apply to the field's type are used.
 #[derive(Clone, Default)]
-pub(super) struct Column {
+pub(super) struct FieldIndex {
     pub terms: InvertedIndex,
     pub summaries: TextSummaries,
     /// The total word count of all entries in `summaries`.
@@ -66,7 +66,7 @@ pub(super) struct Column {
     pub rests: Slab<i16>,
     /// The documents sorted by number (one entry per distinct number) or by sort text, then by insertion order.
     order: SortedList<KeyedId>,
-    pub vectors: Option<Box<Vectors>>,
+    pub vectors: Option<Box<VectorStore>>,
     pub vector_ids: DocValues<VectorId>,
     /// The documents that lack this field. `None` unless the field is declared with INDEXMISSING.
     pub missing: Option<CowArc<DocSet>>,
@@ -85,14 +85,14 @@ fn distinct_keys(numbers: &[f64]) -> Vec<u64> {
     keys
 }
 
-impl Column {
-    pub(super) fn new(field: &Field, seed: u64) -> Column {
+impl FieldIndex {
+    pub(super) fn new(field: &Field, seed: u64) -> FieldIndex {
         let vectors = match field.kind {
-            FieldKind::Vector { space, hnsw } => Some(Box::new(Vectors::new(space, hnsw, seed))),
+            FieldKind::Vector { space, hnsw } => Some(Box::new(VectorStore::new(space, hnsw, seed))),
             _ => None,
         };
         let missing = field.indexes_missing.then(|| CowArc::new(DocSet::Bitmap(Vec::new())));
-        Column { vectors, missing, ..Column::default() }
+        FieldIndex { vectors, missing, ..FieldIndex::default() }
     }
 
     /// Returns the size of the structures that look up documents by value, excluding vectors.
@@ -119,39 +119,39 @@ impl Column {
         self.distinct_terms + self.order.len() - self.sort_texts.len()
     }
 
-    /// Whether the document is known to have this value already, so that [`Column::put`] can be skipped.
-    pub(super) fn has(&self, doc: DocId, value: &Value) -> bool {
+    /// Whether the document is known to have this value already, so that [`FieldIndex::put`] can be skipped.
+    pub(super) fn has(&self, doc: DocId, value: &AnalyzedValue) -> bool {
         match value {
-            Value::Unchanged => true,
-            Value::Numbers(numbers, rest) => {
+            AnalyzedValue::Unchanged => true,
+            AnalyzedValue::Numbers(numbers, rest) => {
                 !numbers.is_empty() && self.numbers.of(doc) == numbers && self.rests.get(doc) == rest.as_ref()
             }
             _ => false,
         }
     }
 
-    /// Replaces a document's value. [`Value::Null`] removes the document. Requires: [`Column::has`] is false for this
+    /// Replaces a document's value. [`AnalyzedValue::Null`] removes the document. Requires: [`FieldIndex::has`] is false for this
     /// value.
-    pub(super) fn put(&mut self, doc: DocId, value: Value, records: &DocTable) {
+    pub(super) fn put(&mut self, doc: DocId, value: AnalyzedValue, records: &DocTable) {
         if let Some(missing) = &mut self.missing {
-            missing.edit(DocSet::memory_bytes).set(doc, matches!(value, Value::Missing));
+            missing.edit(DocSet::memory_bytes).set(doc, matches!(value, AnalyzedValue::Missing));
         }
         if let Some(old) = self.summaries.get(doc) {
             self.terms.remove(doc, old.segment_bytes as usize);
             self.words -= u64::from(old.words);
             self.distinct_terms -= old.distinct_terms as usize;
         }
-        self.rests.set(doc, if let Value::Numbers(_, rest) = value { rest } else { None });
+        self.rests.set(doc, if let AnalyzedValue::Numbers(_, rest) = value { rest } else { None });
         match value {
-            Value::Strings { summary, segment, sort_text } => {
+            AnalyzedValue::Strings { summary, segment, sort_text } => {
                 self.terms.insert(doc, segment);
                 self.words += u64::from(summary.words);
                 self.distinct_terms += summary.distinct_terms as usize;
                 self.summaries.put(doc, summary);
                 self.set_ordered(doc, &[], sort_text, records);
             }
-            Value::Numbers(numbers, _) => self.set_ordered(doc, &numbers, None, records),
-            Value::Vectors(vectors) => self.set_vectors(doc, vectors),
+            AnalyzedValue::Numbers(numbers, _) => self.set_ordered(doc, &numbers, None, records),
+            AnalyzedValue::Vectors(vectors) => self.set_vectors(doc, vectors),
             _ => {
                 self.summaries.remove(doc);
                 self.set_ordered(doc, &[], None, records);

@@ -1,27 +1,27 @@
 //! Looks up words and tags in all segments of their fields.
 
 use super::batch::SearchContext;
-use super::column::Column;
-use super::term::{FieldList, Term};
-use super::{Index, Visibility};
+use super::column::FieldIndex;
+use super::term::{FieldPostings, Term};
+use super::{Index, VisibilityFilter};
 use crate::deadline::Deadline;
 use crate::error::Error;
-use crate::inverted::{List, WordForm};
+use crate::inverted::{PostingList, WordForm};
 use crate::query::{Pattern, TermSource};
 
 /// The fields in which a term is looked up.
-pub(super) struct LookupFields<'a>(Vec<Field<'a>>);
+pub(super) struct LookupFields<'a>(Vec<LookupField<'a>>);
 
-struct Field<'a> {
-    column: &'a Column,
+struct LookupField<'a> {
+    column: &'a FieldIndex,
     number: Option<u8>,
     weight: f64,
     is_queried: bool,
 }
 
-impl<'a> Field<'a> {
-    fn own(&self, list: List<'a>) -> FieldList<'a> {
-        FieldList { list, field: self.number, weight: self.weight, is_queried: self.is_queried }
+impl<'a> LookupField<'a> {
+    fn own(&self, list: PostingList<'a>) -> FieldPostings<'a> {
+        FieldPostings { list, field: self.number, weight: self.weight, is_queried: self.is_queried }
     }
 }
 
@@ -31,10 +31,10 @@ impl<'a> LookupFields<'a> {
     pub(super) fn new(index: &'a Index, of: TermSource, is_scored: bool) -> Result<LookupFields<'a>, Error> {
         Ok(LookupFields(match of {
             TermSource::Tags(field) => {
-                vec![Field { column: index.column(field)?, number: None, weight: 1.0, is_queried: true }]
+                vec![LookupField { column: index.column(field)?, number: None, weight: 1.0, is_queried: true }]
             }
             TermSource::Words(queried) => {
-                let all = index.text_fields().map(|text| Field {
+                let all = index.text_fields().map(|text| LookupField {
                     column: text.column,
                     number: Some(text.number),
                     weight: text.weight,
@@ -45,7 +45,7 @@ impl<'a> LookupFields<'a> {
         }))
     }
 
-    fn lists<I: Iterator<Item = List<'a>>>(&self, find: impl Fn(&'a Column) -> I) -> Vec<FieldList<'a>> {
+    fn lists<I: Iterator<Item = PostingList<'a>>>(&self, find: impl Fn(&'a FieldIndex) -> I) -> Vec<FieldPostings<'a>> {
         let mut lists = Vec::new();
         self.0.iter().for_each(|field| find(field.column).for_each(|list| lists.push(field.own(list))));
         lists
@@ -87,7 +87,7 @@ impl<'a> LookupFields<'a> {
 }
 
 impl Index {
-    pub(super) fn column(&self, field: usize) -> Result<&Column, Error> {
+    pub(super) fn column(&self, field: usize) -> Result<&FieldIndex, Error> {
         self.columns.get(field).map(|column| &**column).ok_or(Error::Altered)
     }
 
@@ -97,7 +97,7 @@ impl Index {
         of: TermSource,
         pattern: Option<&Pattern>,
         most: u64,
-        is_visible: Visibility<'_>,
+        is_visible: VisibilityFilter<'_>,
         deadline: &Deadline<'_>,
         visit: &mut dyn FnMut(&[u8], u64),
     ) -> Result<(), Error> {

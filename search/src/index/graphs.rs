@@ -2,14 +2,14 @@
 
 use super::Index;
 use crate::definition::FieldKind;
-use crate::vector::{Vectors, stable_hash};
+use crate::vector::{VectorStore, stable_hash};
 use std::sync::Arc;
 
 impl Index {
     /// Returns the schema position, graph ID and vectors of each HNSW field. The ID hashes the parameters that the
     /// graph depends on, so a saved graph is not reused if a command in the AOF redefines the index with other
     /// parameters.
-    fn graphs(&self) -> impl Iterator<Item = (usize, u64, &Vectors)> {
+    fn graphs(&self) -> impl Iterator<Item = (usize, u64, &VectorStore)> {
         self.definition.fields.iter().enumerate().filter_map(|(at, field)| {
             let FieldKind::Vector { space, hnsw: Some(hnsw), .. } = &field.kind else { return None };
             let element = space.element.name();

@@ -3,19 +3,19 @@
 use super::batch::SearchContext;
 use super::plan::{MatchDetail, Plan};
 use super::planner::Planner;
-use super::ranges::Ranges;
-use super::scores::Scores;
-use super::{Index, Visibility};
+use super::ranges::RangeFilter;
+use super::scores::BatchScorer;
+use super::{Index, VisibilityFilter};
 use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::limits;
 use crate::postings::DocId;
 use crate::query::{Node, VectorClause, VectorRange};
 use crate::request::Request;
-use crate::vector::{Neighbor, Vectors};
+use crate::vector::{Neighbor, VectorStore};
 use std::borrow::Cow;
 
-pub(super) struct Search<'a> {
+pub(super) struct RunningSearch<'a> {
     pub cx: SearchContext<'a>,
     pub request: &'a Request,
     pub plan: Plan<'a>,
@@ -23,13 +23,13 @@ pub(super) struct Search<'a> {
     pub is_scored: bool,
     /// The neighbors found for each vector clause, sorted by document ID.
     pub neighbors: Vec<Vec<Neighbor>>,
-    pub is_visible: Visibility<'a>,
+    pub is_visible: VisibilityFilter<'a>,
 }
 
 /// Possible matches, and the range conditions that they must still satisfy.
 pub(super) struct Candidates<'a> {
     pub docs: Cow<'a, DocSet>,
-    pub ranges: Vec<Ranges<'a>>,
+    pub ranges: Vec<RangeFilter<'a>>,
 }
 
 impl Candidates<'_> {
@@ -39,7 +39,7 @@ impl Candidates<'_> {
 }
 
 impl Index {
-    pub(super) fn vectors(&self, to: &VectorClause) -> Result<&Vectors, Error> {
+    pub(super) fn vectors(&self, to: &VectorClause) -> Result<&VectorStore, Error> {
         let vectors = self.column(to.field)?.vectors.as_deref();
         vectors.filter(|vectors| vectors.space() == to.space).ok_or(Error::Altered)
     }
@@ -53,13 +53,13 @@ fn within(range: &VectorRange, cx: SearchContext<'_>) -> Result<Vec<Neighbor>, E
     Ok(neighbors)
 }
 
-impl<'a> Search<'a> {
+impl<'a> RunningSearch<'a> {
     pub(super) fn new(
         cx: SearchContext<'a>,
         request: &'a Request,
         wants_scores: bool,
-        is_visible: Visibility<'a>,
-    ) -> Result<Search<'a>, Error> {
+        is_visible: VisibilityFilter<'a>,
+    ) -> Result<RunningSearch<'a>, Error> {
         let query = &request.query;
         let lacks_text = request.scorer.is_bm25std() && cx.index.weigh(|field| field.column.words) == 0.0;
         // An unfiltered KNN query is ordered by distance, so it needs no scores.
@@ -69,7 +69,7 @@ impl<'a> Search<'a> {
         let max_expansions = Some(request.node.max_expansions).filter(|&max| max < limits::EXPANSIONS);
         let plan = Planner { cx, ranges: &neighbors, is_scored, expansions: 0, max_expansions }
             .plan(&query.filter)?;
-        Ok(Search { cx, request, plan, is_scored, neighbors, is_visible })
+        Ok(RunningSearch { cx, request, plan, is_scored, neighbors, is_visible })
     }
 
     /// Runs the plan. Required range conditions that cover at least `wide` values are not evaluated, but returned with
@@ -103,7 +103,7 @@ impl<'a> Search<'a> {
         docs: &DocSet,
         mut visit: impl FnMut(Match<'s>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut scores = self.is_scored.then(|| Scores::new(self.cx, &self.request.scorer));
+        let mut scores = self.is_scored.then(|| BatchScorer::new(self.cx, &self.request.scorer));
         self.cx.for_each_batch(docs, self.plan.lists, |batch| {
             self.cx.deadline.spend(batch.docs.len())?;
             let scores = scores.as_mut().map_or(Ok(&[][..]), |scores| scores.of(&self.plan, batch))?;
@@ -116,7 +116,7 @@ impl<'a> Search<'a> {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Match<'a> {
-    pub(super) search: &'a Search<'a>,
+    pub(super) search: &'a RunningSearch<'a>,
     pub doc: DocId,
     score: f64,
 }

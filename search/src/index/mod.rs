@@ -21,7 +21,7 @@ mod search;
 mod changes;
 mod report;
 
-pub use analysis::Analysis;
+pub use analysis::AnalyzedDocument;
 pub(crate) use matches::Match;
 pub use merges::MergeScheduler;
 pub use search::DocumentReader;
@@ -32,16 +32,16 @@ use crate::hits::SortValue;
 use crate::inverted::count_terms;
 use crate::postings::DocId;
 use crate::stats::Stats;
-use crate::vector::Vectors;
-use analysis::{AnalyzedValues, Value};
-use column::Column;
+use crate::vector::VectorStore;
+use analysis::{AnalyzedValues, AnalyzedValue};
+use column::FieldIndex;
 use foldhash::quality::FixedState;
 use protocol::Slot;
 use records::DocTable;
 use std::sync::Arc;
 
 /// An optional filter that decides, by key name, whether the client may see a document.
-pub type Visibility<'a> = Option<&'a dyn Fn(&[u8]) -> bool>;
+pub type VisibilityFilter<'a> = Option<&'a dyn Fn(&[u8]) -> bool>;
 
 /// A search index. Cloning it takes a copy-on-write snapshot.
 #[derive(Clone)]
@@ -51,14 +51,14 @@ pub struct Index {
     hasher: FixedState,
     records: DocTable,
     /// One column per field, in schema order.
-    columns: Vec<Arc<Column>>,
+    columns: Vec<Arc<FieldIndex>>,
     /// The cumulative counters for additions and failures.
     history: Stats,
     released_bytes: u64,
 }
 
 struct TextField<'a> {
-    column: &'a Column,
+    column: &'a FieldIndex,
     /// The field's position in the schema.
     place: usize,
     number: u8,
@@ -71,7 +71,7 @@ impl Index {
             seed,
             hasher: FixedState::with_seed(seed),
             records: DocTable::new(),
-            columns: definition.fields.iter().map(|field| Arc::new(Column::new(field, seed))).collect(),
+            columns: definition.fields.iter().map(|field| Arc::new(FieldIndex::new(field, seed))).collect(),
             history: Stats::default(),
             released_bytes: 0,
             definition,
@@ -83,7 +83,7 @@ impl Index {
     /// Requires: `definition` [extends](Definition::extends) the current one.
     pub fn alter(&mut self, definition: Arc<Definition>) {
         let added = &definition.fields[self.columns.len()..];
-        self.columns.extend(added.iter().map(|field| Arc::new(Column::new(field, self.seed))));
+        self.columns.extend(added.iter().map(|field| Arc::new(FieldIndex::new(field, self.seed))));
         (self.definition, self.history.failures) = (definition, 0);
     }
 
@@ -97,15 +97,15 @@ impl Index {
     /// Stores an analyzed document. This is the fast part of [`Index::put`].
     ///
     /// Requires: no document has changed since the analysis.
-    pub fn apply(&mut self, key: &[u8], Analysis { doc, content }: Analysis) {
+    pub fn apply(&mut self, key: &[u8], AnalyzedDocument { doc, content }: AnalyzedDocument) {
         if let Err(error) = &content {
             self.history.failures += 1;
             self.history.last_failure = Some((error.to_string().into_bytes(), key.to_vec()));
         }
         let Ok(Some(AnalyzedValues { values, score, payload })) = content else { return self.remove(key) };
         let length = self.weigh(|field| match values.get(field.place) {
-            Some(Value::Strings { summary, .. }) => summary.words.into(),
-            Some(Value::Unchanged) => field.column.summaries.get(doc).map_or(0, |known| known.words.into()),
+            Some(AnalyzedValue::Strings { summary, .. }) => summary.words.into(),
+            Some(AnalyzedValue::Unchanged) => field.column.summaries.get(doc).map_or(0, |known| known.words.into()),
             _ => 0,
         });
         if self.records.all.contains(doc) {
@@ -124,13 +124,13 @@ impl Index {
 
     pub fn remove(&mut self, key: &[u8]) {
         let Some(doc) = self.records.find(key) else { return };
-        self.set_values(doc, std::iter::repeat_with(|| Value::Null));
+        self.set_values(doc, std::iter::repeat_with(|| AnalyzedValue::Null));
         let heap_bytes = self.records.heap_bytes;
         self.records.remove(doc);
         self.released_bytes += (heap_bytes - self.records.heap_bytes) as u64;
     }
 
-    fn set_values(&mut self, doc: DocId, values: impl IntoIterator<Item = Value>) {
+    fn set_values(&mut self, doc: DocId, values: impl IntoIterator<Item = AnalyzedValue>) {
         for (column, value) in self.columns.iter_mut().zip(values) {
             if !column.has(doc, &value) {
                 self.released_bytes += column.block_bytes(doc) as u64;
@@ -153,11 +153,11 @@ impl Index {
         self.text_fields().fold(0.0, |sum, field| sum + count(&field) as f64 * field.weight)
     }
 
-    fn all_vectors(&self) -> impl Iterator<Item = &Vectors> {
+    fn all_vectors(&self) -> impl Iterator<Item = &VectorStore> {
         self.columns.iter().filter_map(|column| column.vectors.as_deref())
     }
 
-    fn all_vectors_mut(&mut self) -> impl Iterator<Item = &mut Vectors> {
+    fn all_vectors_mut(&mut self) -> impl Iterator<Item = &mut VectorStore> {
         let columns = self.columns.iter_mut().filter(|column| column.vectors.is_some());
         columns.filter_map(|column| Arc::make_mut(column).vectors.as_deref_mut())
     }
@@ -165,13 +165,13 @@ impl Index {
     /// Applies one pending HNSW insertion or removal, which takes far longer than [`Index::put`]. Searches are correct
     /// even while updates are pending. Returns false if none was pending.
     pub fn update_graph(&mut self) -> bool {
-        self.all_vectors_mut().any(Vectors::update_graph)
+        self.all_vectors_mut().any(VectorStore::update_graph)
     }
 
     /// Returns the number of bytes that [`Index::update_graph`] will free by dropping removed vectors, including
     /// vectors that shared their memory with a hash value.
     pub fn orphan_bytes(&self) -> usize {
-        self.all_vectors().map(Vectors::orphan_bytes).sum()
+        self.all_vectors().map(VectorStore::orphan_bytes).sum()
     }
 
     /// Returns the number of bytes that removed documents still occupy in the inverted indexes.
@@ -192,12 +192,12 @@ impl Index {
 
     /// Returns the number of vectors waiting for [`Index::update_graph`]. Searches check these by brute force.
     pub fn unlinked_vectors(&self) -> usize {
-        self.all_vectors().map(Vectors::unlinked).sum()
+        self.all_vectors().map(VectorStore::unlinked).sum()
     }
 
     /// Returns the total size of the vectors that share their memory with a hash value in the keyspace.
     pub fn shared_bytes(&self) -> usize {
-        self.all_vectors().map(Vectors::shared_bytes).sum()
+        self.all_vectors().map(VectorStore::shared_bytes).sum()
     }
 
     pub fn len(&self) -> usize {
@@ -263,7 +263,7 @@ impl Index {
     }
 
     fn vector_bytes(&self) -> usize {
-        self.all_vectors().map(Vectors::memory_bytes).sum()
+        self.all_vectors().map(VectorStore::memory_bytes).sum()
     }
 
     pub fn stats(&self) -> Stats {

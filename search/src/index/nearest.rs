@@ -1,13 +1,13 @@
 //! K-nearest-neighbor (KNN) search among the documents that match a query's filter.
 
-use super::matches::{Candidates, Search};
+use super::matches::{Candidates, RunningSearch};
 use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::query::{Knn, Node};
-use crate::vector::{Neighbor, VectorId, Vectors};
+use crate::vector::{Neighbor, VectorId, VectorStore};
 use roaring::RoaringBitmap;
 
-impl Search<'_> {
+impl RunningSearch<'_> {
     /// Returns the K nearest matches, and stores their distances in `self.neighbors`.
     pub(super) fn nearest(&mut self, knn: &Knn) -> Result<DocSet, Error> {
         let vectors = self.cx.index.vectors(&knn.to)?;
@@ -24,9 +24,9 @@ impl Search<'_> {
 }
 
 struct KnnSearch<'a> {
-    search: &'a Search<'a>,
+    search: &'a RunningSearch<'a>,
     knn: &'a Knn,
-    vectors: &'a Vectors,
+    vectors: &'a VectorStore,
     candidates: Candidates<'a>,
 }
 

@@ -3,8 +3,8 @@
 //! Each node searches *within* a set of candidates. An AND starts with its most selective child and passes the
 //! remaining documents to the next one, so a broad condition is cheap when combined with a narrow one.
 
-use super::batch::{Batch, SearchContext};
-use super::ranges::Ranges;
+use super::batch::{DocBatch, SearchContext};
+use super::ranges::RangeFilter;
 use super::term::{Term, find_phrase};
 use crate::doc_set::DocSet;
 use crate::error::Error;
@@ -26,7 +26,7 @@ pub(super) enum PlanOp<'a> {
     Optional,
     Weighted(f64),
     Term(Term<'a>),
-    Ranges(Ranges<'a>),
+    Ranges(RangeFilter<'a>),
     Docs(Cow<'a, DocSet>),
 }
 
@@ -77,7 +77,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the range conditions that every match must satisfy.
-    pub(super) fn required_ranges(&self) -> Vec<&Ranges<'a>> {
+    pub(super) fn required_ranges(&self) -> Vec<&RangeFilter<'a>> {
         match &self.step {
             PlanOp::Ranges(ranges) => vec![ranges],
             PlanOp::And => self.parts.iter().flat_map(Plan::required_ranges).collect(),
@@ -87,7 +87,7 @@ impl<'a> Plan<'a> {
 
     /// Removes and returns the required range conditions that cover at least `size` values. A caller that examines few
     /// documents can test those conditions more cheaply itself.
-    pub(super) fn take_ranges(&mut self, size: usize) -> Vec<Ranges<'a>> {
+    pub(super) fn take_ranges(&mut self, size: usize) -> Vec<RangeFilter<'a>> {
         match std::mem::replace(&mut self.step, PlanOp::And) {
             PlanOp::Ranges(ranges) if ranges.size >= size => return vec![ranges],
             PlanOp::And => return self.parts.iter_mut().flat_map(|part| part.take_ranges(size)).collect(),
@@ -210,7 +210,7 @@ impl<'a> Plan<'a> {
     /// numbered continuously across all TEXT fields.
     pub(super) fn for_each_arrangement(
         &self,
-        batch: &Batch<'_>,
+        batch: &DocBatch<'_>,
         cx: SearchContext<'_>,
         mut visit: impl FnMut(usize, &[Vec<u32>]),
     ) -> Result<(), Error> {
@@ -242,7 +242,7 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    fn add_occurrences(&self, batch: &Batch<'_>, out: &mut Vec<Occurrence>) -> Result<(), Error> {
+    fn add_occurrences(&self, batch: &DocBatch<'_>, out: &mut Vec<Occurrence>) -> Result<(), Error> {
         let start = out.len();
         match &self.step {
             PlanOp::Not => {}

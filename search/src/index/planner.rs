@@ -3,7 +3,7 @@
 use super::batch::SearchContext;
 use super::dictionary::LookupFields;
 use super::plan::{Plan, PlanOp};
-use super::ranges::Ranges;
+use super::ranges::RangeFilter;
 use super::term::Term;
 use crate::error::Error;
 use crate::inverted::WordForm;
@@ -64,7 +64,7 @@ impl<'a> Planner<'a, '_> {
             }
         }
         for (field, ranges) in by_field {
-            parts.push(Plan::leaf(PlanOp::Ranges(Ranges::new(self.cx.index.column(field)?, ranges))));
+            parts.push(Plan::leaf(PlanOp::Ranges(RangeFilter::new(self.cx.index.column(field)?, ranges))));
         }
         Ok(any_of(PlanOp::Or, parts))
     }
@@ -91,10 +91,10 @@ impl<'a> Planner<'a, '_> {
             }
             Node::Tags { field, ref patterns } => return self.tags(field, patterns),
             Node::Numbers { field, ref range } => {
-                PlanOp::Ranges(Ranges::new(index.column(field)?, vec![range.clone()]))
+                PlanOp::Ranges(RangeFilter::new(index.column(field)?, vec![range.clone()]))
             }
             Node::Circle { field, center, meters } => {
-                PlanOp::Ranges(Ranges::circle(index.column(field)?, center, meters))
+                PlanOp::Ranges(RangeFilter::circle(index.column(field)?, center, meters))
             }
             Node::Missing { field } => {
                 PlanOp::Docs(Cow::Borrowed(index.column(field)?.missing.as_deref().ok_or(Error::Altered)?))

@@ -1,7 +1,7 @@
 //! Evaluates range conditions on NUMERIC fields and radius conditions on GEO fields.
 
 use super::batch::SearchContext;
-use super::column::Column;
+use super::column::FieldIndex;
 use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::postings::DocId;
@@ -16,8 +16,8 @@ const TEST_COST: usize = 4;
 const MAX_BOXED_METERS: f64 = 500_000.0;
 const MAX_BOXED_LATITUDE: f64 = 75.0;
 
-pub(super) struct Ranges<'a> {
-    column: &'a Column,
+pub(super) struct RangeFilter<'a> {
+    column: &'a FieldIndex,
     /// Sorted and disjoint. For a circle, these are ranges of geohash scores.
     ranges: Vec<RangeInclusive<f64>>,
     circle: Option<(Point, f64)>,
@@ -25,8 +25,8 @@ pub(super) struct Ranges<'a> {
     pub size: usize,
 }
 
-impl<'a> Ranges<'a> {
-    pub(super) fn new(column: &'a Column, mut ranges: Vec<RangeInclusive<f64>>) -> Ranges<'a> {
+impl<'a> RangeFilter<'a> {
+    pub(super) fn new(column: &'a FieldIndex, mut ranges: Vec<RangeInclusive<f64>>) -> RangeFilter<'a> {
         ranges.sort_unstable_by(|a, b| a.start().total_cmp(b.start()));
         ranges.dedup_by(|next, kept| {
             let overlaps = next.start() <= kept.end();
@@ -36,17 +36,17 @@ impl<'a> Ranges<'a> {
             overlaps
         });
         let size = ranges.iter().flat_map(|range| column.in_range(range)).map(<[KeyedId]>::len).sum();
-        Ranges { column, ranges, circle: None, size }
+        RangeFilter { column, ranges, circle: None, size }
     }
 
-    pub(super) fn circle(column: &'a Column, center: Point, meters: f64) -> Ranges<'a> {
+    pub(super) fn circle(column: &'a FieldIndex, center: Point, meters: f64) -> RangeFilter<'a> {
         let ranges = if meters <= MAX_BOXED_METERS && center.latitude.abs() <= MAX_BOXED_LATITUDE {
             let shape = Shape::Circle { radius: meters, unit_meters: 1.0 };
             Area::new(center, &shape).ranges().map(|range| range.min..=range.max).collect()
         } else {
             vec![0.0..=f64::INFINITY]
         };
-        Ranges { circle: Some((center, meters)), ..Ranges::new(column, ranges) }
+        RangeFilter { circle: Some((center, meters)), ..RangeFilter::new(column, ranges) }
     }
 
     /// Returns the number of matches, if it is known without visiting them.
@@ -55,7 +55,7 @@ impl<'a> Ranges<'a> {
     }
 
     /// Returns the smallest range that contains all ranges, if this condition applies to `column`.
-    pub(super) fn hull_in(&self, column: &Column) -> Option<RangeInclusive<f64>> {
+    pub(super) fn hull_in(&self, column: &FieldIndex) -> Option<RangeInclusive<f64>> {
         std::ptr::eq(self.column, column)
             .then_some(*self.ranges.first()?.start()..=*self.ranges.last()?.end())
     }

@@ -1,10 +1,10 @@
 //! Reports on plan execution, for FT.PROFILE and EXPLAINSCORE.
 
-use super::batch::{Batch, SearchContext};
-use super::matches::Search;
+use super::batch::{DocBatch, SearchContext};
+use super::matches::RunningSearch;
 use super::plan::{Plan, PlanOp};
-use super::scores::Scores;
-use super::{Index, Visibility};
+use super::scores::BatchScorer;
+use super::{Index, VisibilityFilter};
 use crate::deadline::Deadline;
 use crate::doc_set::DocSet;
 use crate::error::Error;
@@ -78,13 +78,13 @@ impl Index {
     pub fn profile(
         &self,
         request: &Request,
-        is_visible: Visibility<'_>,
+        is_visible: VisibilityFilter<'_>,
         is_timed_out: &dyn Fn() -> bool,
         end_phase: &mut dyn FnMut(),
         reply: &mut Reply<'_>,
     ) -> Result<u64, Error> {
         let cx = SearchContext { index: self, deadline: &Deadline::new(is_timed_out) };
-        let mut search = Search::for_page(cx, request, is_visible)?;
+        let mut search = RunningSearch::for_page(cx, request, is_visible)?;
         search.plan.start_counting();
         end_phase();
         let hits = search.run(&|_| None)?;
@@ -96,11 +96,11 @@ impl Index {
     }
 }
 
-impl Search<'_> {
+impl RunningSearch<'_> {
     pub(super) fn explain_score(&self, hit: &mut Hit) -> Result<(), Error> {
         let scorer = &self.request.scorer;
         let doc = DocSet::from_iter(self.cx.index.records.find(&hit.key));
-        let scores = &mut Scores::new(self.cx, scorer);
+        let scores = &mut BatchScorer::new(self.cx, scorer);
         self.cx.for_each_batch(&doc, self.plan.lists, |batch| {
             let stats = scores.stats(batch.docs[0], 1.0);
             let name = scorer.name();
@@ -123,8 +123,8 @@ impl Search<'_> {
         &self,
         plan: &Plan<'_>,
         indent: usize,
-        scores: &mut Scores<'_>,
-        batch: &Batch<'_>,
+        scores: &mut BatchScorer<'_>,
+        batch: &DocBatch<'_>,
         lines: &mut Vec<Vec<u8>>,
     ) -> Result<(), Error> {
         let score = scores.sum_of_part(plan, batch)?;

@@ -1,35 +1,35 @@
 //! Computes the scores of a batch of matches, one posting list at a time.
 
-use super::batch::{Batch, SearchContext};
+use super::batch::{DocBatch, SearchContext};
 use super::plan::{Plan, PlanOp};
-use super::term::{FieldList, Term};
+use super::term::{FieldPostings, Term};
 use crate::error::Error;
 use crate::postings::DocId;
 use crate::scoring::{DocumentStats, Scorer, spread};
 use multiversion::multiversion;
 
-pub(super) struct Scores<'a> {
+pub(super) struct BatchScorer<'a> {
     cx: SearchContext<'a>,
     scorer: &'a Scorer,
     pub mean_length: f64,
     /// The weighted word count of each document. Like `totals` and `seen_at`, this is indexed by position in the batch.
     lengths: Vec<f64>,
     totals: Vec<f64>,
-    /// Scratch space for [`Scores::combine`]: the position of each document's merged summand.
+    /// Scratch space for [`BatchScorer::combine`]: the position of each document's merged summand.
     seen_at: Vec<u32>,
     /// The partial scores appended by plan nodes, each paired with its document's index in the batch.
     summands: Vec<(u32, f64)>,
 }
 
-impl<'a> Scores<'a> {
-    pub(super) fn new(cx: SearchContext<'a>, scorer: &'a Scorer) -> Scores<'a> {
+impl<'a> BatchScorer<'a> {
+    pub(super) fn new(cx: SearchContext<'a>, scorer: &'a Scorer) -> BatchScorer<'a> {
         let mean_length = cx.index.weigh(|field| field.column.words) / cx.index.len().max(1) as f64;
         let (lengths, totals, seen_at, summands) = Default::default();
-        Scores { cx, scorer, mean_length, lengths, totals, seen_at, summands }
+        BatchScorer { cx, scorer, mean_length, lengths, totals, seen_at, summands }
     }
 
     /// Returns the score of each document in the batch. Requires: the plan was run with `MatchDetail::Scores`.
-    pub(super) fn of(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<&[f64], Error> {
+    pub(super) fn of(&mut self, plan: &Plan<'_>, batch: &DocBatch<'_>) -> Result<&[f64], Error> {
         let index = self.cx.index;
         let len = batch.docs.len();
         self.lengths.clear();
@@ -56,9 +56,9 @@ impl<'a> Scores<'a> {
         Ok(&self.totals)
     }
 
-    /// Returns a plan node's total contribution to the scores. Requires: [`Scores::of`] was last called with this
+    /// Returns a plan node's total contribution to the scores. Requires: [`BatchScorer::of`] was last called with this
     /// batch.
-    pub(super) fn sum_of_part(&mut self, part: &Plan<'_>, batch: &Batch<'_>) -> Result<f64, Error> {
+    pub(super) fn sum_of_part(&mut self, part: &Plan<'_>, batch: &DocBatch<'_>) -> Result<f64, Error> {
         self.add(part, batch).map(|()| self.summands.drain(..).map(|(_, summand)| summand).sum())
     }
 
@@ -77,7 +77,7 @@ impl<'a> Scores<'a> {
         }
     }
 
-    fn add(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<(), Error> {
+    fn add(&mut self, plan: &Plan<'_>, batch: &DocBatch<'_>) -> Result<(), Error> {
         let start = self.summands.len();
         let scorer = self.scorer;
         match &plan.step {
@@ -108,7 +108,7 @@ impl<'a> Scores<'a> {
     fn add_parts(
         &mut self,
         plan: &Plan<'_>,
-        batch: &Batch<'_>,
+        batch: &DocBatch<'_>,
         both: impl Fn(f64, f64) -> f64,
     ) -> Result<(), Error> {
         let start = self.summands.len();
@@ -126,7 +126,7 @@ impl<'a> Scores<'a> {
         Ok(())
     }
 
-    fn add_term(&mut self, term: &Term<'_>, batch: &Batch<'_>) -> Result<(), Error> {
+    fn add_term(&mut self, term: &Term<'_>, batch: &DocBatch<'_>) -> Result<(), Error> {
         let start = self.summands.len();
         for own in &term.lists {
             add_frequencies(*own, batch, &mut self.summands)?;
@@ -169,7 +169,7 @@ impl<'a> Scores<'a> {
 }
 
 #[multiversion(targets("x86_64+avx2+bmi2+popcnt"))]
-fn add_frequencies(own: FieldList<'_>, batch: &Batch<'_>, out: &mut Vec<(u32, f64)>) -> Result<(), Error> {
+fn add_frequencies(own: FieldPostings<'_>, batch: &DocBatch<'_>, out: &mut Vec<(u32, f64)>) -> Result<(), Error> {
     batch
         .join(&own.list, |place, cursor| out.push((place as u32, own.weight * f64::from(cursor.frequency()))))
 }

@@ -1,17 +1,17 @@
 //! Runs a request on an index.
 
 use super::batch::SearchContext;
-use super::matches::{Candidates, Match, Search};
+use super::matches::{Candidates, Match, RunningSearch};
 use super::plan::PlanOp;
 use super::summaries::START_BYTES;
 use super::top::TopN;
-use super::{Index, Visibility};
+use super::{Index, VisibilityFilter};
 use crate::deadline::Deadline;
 use crate::definition::FieldKind;
 use crate::doc_set::DocSet;
 use crate::document::{Document, RawValue};
 use crate::error::Error;
-use crate::hits::{Hit, Hits, Order, Rank, SortValue};
+use crate::hits::{Hit, Hits, Order, RankKey, SortValue};
 use crate::limits;
 use crate::postings::DocId;
 use crate::request::{Request, SortKey};
@@ -37,12 +37,12 @@ impl Index {
     pub fn search(
         &self,
         request: &Request,
-        is_visible: Visibility<'_>,
+        is_visible: VisibilityFilter<'_>,
         stored: DocumentReader<'_>,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<Hits, Error> {
         let cx = SearchContext { index: self, deadline: &Deadline::new(is_timed_out) };
-        let mut search = Search::for_page(cx, request, is_visible)?;
+        let mut search = RunningSearch::for_page(cx, request, is_visible)?;
         let mut hits = search.run(stored)?;
         if request.explains_score {
             hits.hits.iter_mut().try_for_each(|hit| search.explain_score(hit))?;
@@ -55,12 +55,12 @@ impl Index {
         &self,
         request: &Request,
         wants_scores: bool,
-        is_visible: Visibility<'_>,
+        is_visible: VisibilityFilter<'_>,
         is_timed_out: &dyn Fn() -> bool,
         visit: &mut dyn FnMut(&Match<'_>) -> Result<ControlFlow<()>, Error>,
     ) -> Result<(), Error> {
         let cx = SearchContext { index: self, deadline: &Deadline::new(is_timed_out) };
-        let mut search = Search::new(cx, request, wants_scores, is_visible)?;
+        let mut search = RunningSearch::new(cx, request, wants_scores, is_visible)?;
         // `Err(None)` means that the visitor stopped early.
         let mut visit = |found: Match<'_>| {
             cx.deadline.spend(1)?;
@@ -78,17 +78,17 @@ impl Index {
     }
 }
 
-impl<'a> Search<'a> {
+impl<'a> RunningSearch<'a> {
     pub(super) fn for_page(
         cx: SearchContext<'a>,
         request: &'a Request,
-        is_visible: Visibility<'a>,
-    ) -> Result<Search<'a>, Error> {
+        is_visible: VisibilityFilter<'a>,
+    ) -> Result<RunningSearch<'a>, Error> {
         if let Some(SortKey::Field(field)) = request.sort_key {
             cx.index.column(field)?;
         }
         let wants_scores = request.page_end() > 0 && (request.order == Order::Score || request.with_scores);
-        Search::new(cx, request, wants_scores, is_visible)
+        RunningSearch::new(cx, request, wants_scores, is_visible)
     }
 
     pub(super) fn run(&mut self, stored: DocumentReader<'_>) -> Result<Hits, Error> {
@@ -240,7 +240,7 @@ impl<'a> Search<'a> {
 }
 
 impl<'a> Match<'a> {
-    fn rank(&self) -> Rank<'a> {
+    fn rank(&self) -> RankKey<'a> {
         let sort_value = match self.search.request.sort_key {
             Some(SortKey::Field(field)) => self.search.cx.index.sort_value(self.doc, field),
             Some(SortKey::Distance(place)) => {
@@ -249,7 +249,7 @@ impl<'a> Match<'a> {
             None => SortValue::Missing,
         };
         let record = &self.search.cx.index.records.slab[self.doc];
-        Rank {
+        RankKey {
             sort_value,
             score: self.score(),
             distance: self.distance(0),

@@ -11,19 +11,19 @@ pub(super) const START_BYTES: usize = 7;
 
 /// A string's hash and first bytes.
 #[derive(Clone, Copy, Default)]
-pub(super) struct TextHead {
+pub(super) struct TextFingerprint {
     /// Used to detect updates that leave the value unchanged.
     pub hash: u64,
     start: [u8; START_BYTES],
     start_len: u8,
 }
 
-impl TextHead {
-    pub(super) fn new(hash: u64, text: &[u8]) -> TextHead {
+impl TextFingerprint {
+    pub(super) fn new(hash: u64, text: &[u8]) -> TextFingerprint {
         let mut start = [0; START_BYTES];
         let len = text.len().min(START_BYTES);
         start[..len].copy_from_slice(&text[..len]);
-        TextHead { hash, start, start_len: len as u8 }
+        TextFingerprint { hash, start, start_len: len as u8 }
     }
 
     pub(super) fn start(&self) -> &[u8] {
@@ -33,7 +33,7 @@ impl TextHead {
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct TextSummary {
-    pub head: TextHead,
+    pub head: TextFingerprint,
     pub words: u32,
     pub distinct_terms: u32,
     pub segment_bytes: u32,
@@ -51,7 +51,7 @@ impl TextSummary {
 #[derive(Clone, Default)]
 pub(super) struct TextSummaries {
     /// Compact storage for the common case: the field holds a single string, and all counts fit in 16 bits.
-    small: Slab<(TextHead, [u16; 4])>,
+    small: Slab<(TextFingerprint, [u16; 4])>,
     large: Slab<TextSummary>,
 }
 
@@ -60,7 +60,7 @@ impl TextSummaries {
         self.small.memory_bytes() + self.large.memory_bytes()
     }
 
-    pub(super) fn head(&self, doc: DocId) -> Option<&TextHead> {
+    pub(super) fn head(&self, doc: DocId) -> Option<&TextFingerprint> {
         self.small.get(doc).map(|(head, _)| head).or_else(|| Some(&self.large.get(doc)?.head))
     }
 

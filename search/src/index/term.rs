@@ -1,16 +1,16 @@
 //! Query terms with their posting lists, and phrase matching.
 
-use super::batch::{Batch, SearchContext};
+use super::batch::{DocBatch, SearchContext};
 use crate::doc_set::DocSet;
 use crate::error::Error;
-use crate::inverted::List;
+use crate::inverted::PostingList;
 
 /// The cost of a seek in a posting list, relative to reading one entry.
 const SEEK_COST: usize = 32;
 
 #[derive(Clone, Copy)]
-pub(super) struct FieldList<'a> {
-    pub list: List<'a>,
+pub(super) struct FieldPostings<'a> {
+    pub list: PostingList<'a>,
     /// The field's index among the schema's TEXT fields. `None` for a tag.
     pub field: Option<u8>,
     pub weight: f64,
@@ -22,7 +22,7 @@ pub(super) struct FieldList<'a> {
 /// A query term that is scored as a unit: one word or tag, or all words with the same stem or phonetic code.
 pub(super) struct Term<'a> {
     /// The term's posting lists, sorted by field.
-    pub lists: Vec<FieldList<'a>>,
+    pub lists: Vec<FieldPostings<'a>>,
     /// Whether each document appears in at most one of the lists, not counting removed entries.
     pub is_disjoint: bool,
     /// The number of documents in the index that contain the term. Set by [`Term::find`] when scoring.
@@ -30,11 +30,11 @@ pub(super) struct Term<'a> {
 }
 
 fn union_of<'a>(
-    lists: impl Iterator<Item = &'a FieldList<'a>>,
+    lists: impl Iterator<Item = &'a FieldPostings<'a>>,
     cx: SearchContext<'_>,
 ) -> Result<DocSet, Error> {
     let mut union = cx.union();
-    for FieldList { list, .. } in lists {
+    for FieldPostings { list, .. } in lists {
         cx.deadline.spend(list.work())?;
         list.add_to(&mut union);
     }
@@ -43,11 +43,11 @@ fn union_of<'a>(
 
 impl<'a> Term<'a> {
     /// Creates a term from the posting lists of a single word or tag.
-    pub(super) fn new(lists: Vec<FieldList<'a>>) -> Term<'a> {
+    pub(super) fn new(lists: Vec<FieldPostings<'a>>) -> Term<'a> {
         Term { is_disjoint: lists.iter().all(|list| list.field == lists[0].field), lists, doc_count: 0 }
     }
 
-    pub(super) fn queried(&self) -> impl Iterator<Item = &FieldList<'a>> {
+    pub(super) fn queried(&self) -> impl Iterator<Item = &FieldPostings<'a>> {
         self.lists.iter().filter(|list| list.is_queried)
     }
 
@@ -87,7 +87,7 @@ impl<'a> Term<'a> {
 /// Visits the batch index of each document that has `words` consecutively in one field.
 pub(super) fn find_phrase(
     words: &[&Term<'_>],
-    batch: &Batch<'_>,
+    batch: &DocBatch<'_>,
     mut visit: impl FnMut(usize),
 ) -> Result<(), Error> {
     let Some(first) = words.first() else { return Ok(()) };

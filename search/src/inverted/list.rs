@@ -57,7 +57,7 @@ fn pack(values: impl Iterator<Item = u32> + Clone, out: &mut Vec<u8>) -> u16 {
 }
 
 #[derive(Default)]
-pub(crate) struct ListWriter {
+pub(crate) struct PostingListWriter {
     docs: Vec<DocId>,
     /// The frequencies and positions of the block being built.
     frequencies: Vec<u32>,
@@ -66,7 +66,7 @@ pub(crate) struct ListWriter {
     blocks: Vec<u8>,
 }
 
-impl ListWriter {
+impl PostingListWriter {
     pub(crate) fn is_empty(&self) -> bool {
         self.docs.is_empty()
     }
@@ -126,7 +126,7 @@ impl ListWriter {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct List<'a> {
+pub(crate) struct PostingList<'a> {
     /// The bytes after the count. The slice extends past the list, so that values can be read with word-sized loads.
     bytes: &'a [u8],
     /// The number of documents, including removed ones.
@@ -143,9 +143,9 @@ struct ListSections<'a> {
     blocks: &'a [u8],
 }
 
-impl<'a> List<'a> {
-    pub(crate) fn new(mut bytes: &'a [u8], live: Option<&'a DocSet>) -> List<'a> {
-        List { len: read_varint(&mut bytes), bytes, live }
+impl<'a> PostingList<'a> {
+    pub(crate) fn new(mut bytes: &'a [u8], live: Option<&'a DocSet>) -> PostingList<'a> {
+        PostingList { len: read_varint(&mut bytes), bytes, live }
     }
 
     #[inline]
@@ -171,7 +171,7 @@ impl<'a> List<'a> {
         self.live.is_none_or(|live| live.contains(doc))
     }
 
-    /// Returns the number of steps that [`List::add_to`] takes.
+    /// Returns the number of steps that [`PostingList::add_to`] takes.
     pub(crate) fn work(&self) -> usize {
         let words = self.layout().bitmap.len();
         if words == 0 { self.len } else { words }

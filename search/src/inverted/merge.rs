@@ -1,7 +1,7 @@
 //! Merges segments into one, dropping removed documents. A merge runs incrementally, without access to the index.
 
-use super::list::{Cursor, END, List, ListWriter};
-use super::part::LiveSegment;
+use super::list::{Cursor, END, PostingList, PostingListWriter};
+use super::live_segment::LiveSegment;
 use super::segment::{Segment, SegmentWriter, leading_bytes};
 use crate::shared::TransientMemory;
 use std::cmp::Reverse;
@@ -101,7 +101,7 @@ impl Merge {
 }
 
 /// Merges the live documents of all lists into `out`, in ascending ID order.
-fn interleave(cursors: &mut [(List<'_>, Cursor<'_>)], out: &mut ListWriter) {
+fn interleave(cursors: &mut [(PostingList<'_>, Cursor<'_>)], out: &mut PostingListWriter) {
     loop {
         let mut first = 0;
         let mut lowest = END;

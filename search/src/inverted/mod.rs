@@ -8,17 +8,17 @@
 
 mod list;
 mod segment;
-mod part;
+mod live_segment;
 mod merge;
 
-pub(crate) use list::{Cursor, List, gallop};
+pub(crate) use list::{Cursor, PostingList, gallop};
 pub(crate) use merge::{Merge, MergeOutput};
 pub(crate) use segment::{Segment, SegmentWriter, Term, WordForm, leading_bytes};
 
 use crate::doc_set::{DocSet, DocSetBuilder};
 use crate::postings::DocId;
 use crate::shared::CowArc;
-use part::LiveSegment;
+use live_segment::LiveSegment;
 
 /// A segment is merged with all smaller segments when the combined size reaches this percentage of its size. Small
 /// segments use a higher threshold, so they are merged less eagerly: merging them dominates the cost of writes, whereas
@@ -54,14 +54,14 @@ impl InvertedIndex {
     }
 
     /// Returns a term's posting lists from all segments.
-    pub(crate) fn lists<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = List<'a>> {
+    pub(crate) fn lists<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = PostingList<'a>> {
         let of =
             move |part: &'a LiveSegment| part.entries_from(text).take_while(move |(own, _)| *own == text);
         self.parts.iter().flat_map(of).map(|(_, list)| list)
     }
 
     /// Returns the terms that start with `prefix`. A term appears once per posting list.
-    pub(crate) fn with_prefix<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = (&'a [u8], List<'a>)> {
+    pub(crate) fn with_prefix<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = (&'a [u8], PostingList<'a>)> {
         let of = move |part: &'a LiveSegment| {
             part.entries_from(prefix).take_while(move |(own, _)| own.starts_with(prefix))
         };
@@ -69,7 +69,7 @@ impl InvertedIndex {
     }
 
     /// Returns the posting lists of all words whose stem or phonetic code hashes to `key`.
-    pub(crate) fn with_form(&self, key: u64) -> impl Iterator<Item = List<'_>> {
+    pub(crate) fn with_form(&self, key: u64) -> impl Iterator<Item = PostingList<'_>> {
         self.parts.iter().flat_map(move |part| part.segment.with_form(key).map(|number| part.entry(number).1))
     }
 
@@ -165,7 +165,7 @@ pub(crate) fn count_terms<'a>(fields: impl Iterator<Item = &'a InvertedIndex>) -
     let mut parts: Vec<&LiveSegment> = fields.flat_map(|field| &field.parts).collect();
     parts.sort_by_key(|part| std::cmp::Reverse(part.segment.len()));
     let step = parts.iter().map(|part| part.segment.len()).sum::<usize>().div_ceil(SAMPLE_LEN).max(1);
-    let is_used = |list: List<'_>| list.docs().next().is_some();
+    let is_used = |list: PostingList<'_>| list.docs().next().is_some();
     let mut count = 0;
     for (at, part) in parts.iter().enumerate() {
         for number in (0..part.segment.len()).step_by(step) {

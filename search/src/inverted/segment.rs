@@ -1,6 +1,6 @@
 //! Segments: immutable, sorted dictionaries of terms and their posting lists.
 
-use super::list::{ListWriter, gallop, read_varint, write_varint};
+use super::list::{PostingListWriter, gallop, read_varint, write_varint};
 use crate::sorted::{KeyedId, trim};
 use std::hash::BuildHasher;
 
@@ -105,7 +105,7 @@ impl Segment {
 #[derive(Default)]
 pub(crate) struct SegmentWriter {
     segment: Segment,
-    pub list: ListWriter,
+    pub list: PostingListWriter,
 }
 
 impl SegmentWriter {
@@ -114,7 +114,7 @@ impl SegmentWriter {
         let offsets = Vec::with_capacity(terms);
         SegmentWriter {
             segment: Segment { entries, offsets, ..Segment::default() },
-            list: ListWriter::default(),
+            list: PostingListWriter::default(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::parser::{ParseResult, Parser};
 use super::scanner::{Scanner, unescape};
-use super::{Node, Pattern, TextFields};
+use super::{Node, Pattern, TextFieldMask};
 use crate::arguments::keyword;
 use crate::definition::{Field, FieldKind};
 use crate::error::Error;
@@ -89,12 +89,12 @@ impl<'a> Parser<'a> {
     fn text_condition(&mut self, mut named: FieldRef<'a>) -> ParseResult {
         let mut fields = Ok(0);
         loop {
-            fields = fields.and_then(|fields: TextFields| {
+            fields = fields.and_then(|fields: TextFieldMask| {
                 Ok(fields | self.searchable(&named, "TEXT")?.map_or(0, |(_, field)| field.text_bit()))
             });
             if !self.input.token("|") {
                 self.input.expect(":")?;
-                let node = self.in_fields(*fields.as_ref().unwrap_or(&TextFields::MAX))?;
+                let node = self.in_fields(*fields.as_ref().unwrap_or(&TextFieldMask::MAX))?;
                 return fields.map(|_| node);
             }
             self.count_clause()?;

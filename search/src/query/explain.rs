@@ -1,6 +1,6 @@
 //! Formats a parsed query for FT.EXPLAIN.
 
-use super::{Node, Pattern, Query, TextFields, VectorClause};
+use super::{Node, Pattern, Query, TextFieldMask, VectorClause};
 use crate::deadline::Deadline;
 use crate::definition::Definition;
 use crate::error::Error;
@@ -162,10 +162,10 @@ impl Printer<'_> {
         text(&self.definition.fields[field].name)
     }
 
-    fn scope(&self, fields: TextFields) -> String {
+    fn scope(&self, fields: TextFieldMask) -> String {
         let names = self.definition.fields.iter().filter(|field| field.text_bit() & fields != 0);
         match fields {
-            TextFields::MAX => String::new(),
+            TextFieldMask::MAX => String::new(),
             0 => "@NULL:".into(),
             _ => format!("@{}:", Vec::from_iter(names.map(|field| text(&field.name))).join("|")),
         }

@@ -11,7 +11,7 @@ mod similarity;
 mod attributes;
 mod explain;
 
-pub(crate) use crate::definition::TextFields;
+pub(crate) use crate::definition::TextFieldMask;
 pub(crate) use conditions::{circle, numbers};
 pub(crate) use parser::{ParseOptions, parse};
 pub(crate) use pattern::Pattern;
@@ -30,7 +30,7 @@ pub(crate) type FieldSet = BTreeSet<usize>;
 /// Where to look up terms: in a set of TEXT fields, or in one TAG field.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TermSource {
-    Words(TextFields),
+    Words(TextFieldMask),
     Tags(usize),
 }
 
@@ -51,22 +51,22 @@ pub(crate) enum Node {
     Optional(Box<Node>),
     Weighted(Box<Node>, f64),
     Words {
-        fields: TextFields,
+        fields: TextFieldMask,
         pattern: Pattern,
     },
     /// Matches `word` and all other words with the same stem.
     Stemmed {
-        fields: TextFields,
+        fields: TextFieldMask,
         word: Vec<u8>,
         stem: Vec<u8>,
     },
     /// All words with the given phonetic code.
     Sounds {
-        fields: TextFields,
+        fields: TextFieldMask,
         sound: Vec<u8>,
     },
     Phrase {
-        fields: TextFields,
+        fields: TextFieldMask,
         words: Vec<Vec<u8>>,
     },
     Tags {
@@ -116,7 +116,7 @@ impl Node {
     }
 
     /// Returns the fields that this node searches, if it is a text condition.
-    fn text_fields(&self) -> Option<TextFields> {
+    fn text_fields(&self) -> Option<TextFieldMask> {
         match *self {
             Node::Words { fields, .. }
             | Node::Stemmed { fields, .. }
@@ -127,7 +127,7 @@ impl Node {
     }
 
     /// Collects the fields that decide whether a document matches: TEXT fields in `texts`, and the rest in `others`.
-    pub(crate) fn add_fields(&self, others: &mut FieldSet, texts: &mut TextFields) {
+    pub(crate) fn add_fields(&self, others: &mut FieldSet, texts: &mut TextFieldMask) {
         match *self {
             Node::Tags { field, .. }
             | Node::Numbers { field, .. }
@@ -138,7 +138,7 @@ impl Node {
         self.parts().iter().for_each(|part| part.add_fields(others, texts));
         // Word positions continue across TEXT fields, so the lengths of earlier fields also affect the match.
         if let Node::Near { .. } = self {
-            *texts |= TextFields::MAX.checked_shr(texts.leading_zeros()).unwrap_or(0);
+            *texts |= TextFieldMask::MAX.checked_shr(texts.leading_zeros()).unwrap_or(0);
         }
     }
 

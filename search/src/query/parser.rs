@@ -11,7 +11,7 @@
 //! The legacy syntax, `DIALECT 1`, has the same atoms but different operator precedence.
 
 use super::scanner::Scanner;
-use super::{Node, Proximity, Query, TextFields, VectorRange};
+use super::{Node, Proximity, Query, TextFieldMask, VectorRange};
 use crate::definition::Definition;
 use crate::error::Error;
 use crate::limits;
@@ -30,7 +30,7 @@ pub(crate) struct ParseOptions<'a> {
     pub has_unscored_tags: bool,
     pub language: Option<Language>,
     /// The TEXT fields to which INFIELDS restricts the search.
-    pub fields: Option<TextFields>,
+    pub fields: Option<TextFieldMask>,
     pub proximity: Proximity,
     pub node: NodeOptions,
 }
@@ -41,9 +41,9 @@ pub(super) struct Parser<'a> {
     pub input: Scanner<'a>,
     pub ranges: Vec<VectorRange>,
     /// The fields selected by the enclosing `@field:` modifiers.
-    pub scope: Option<TextFields>,
-    pub stemmed: TextFields,
-    pub phonetic: TextFields,
+    pub scope: Option<TextFieldMask>,
+    pub stemmed: TextFieldMask,
+    pub phonetic: TextFieldMask,
     /// Caches each word's synonyms. A lookup scans every synonym group that contains the word, so it can be expensive
     /// even if the result is small.
     pub synonyms: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
@@ -117,9 +117,9 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a clause, restricting its words to `fields`.
-    pub(super) fn in_fields(&mut self, fields: TextFields) -> ParseResult {
+    pub(super) fn in_fields(&mut self, fields: TextFieldMask) -> ParseResult {
         let outer = self.scope;
-        self.scope = Some(fields & outer.unwrap_or(TextFields::MAX));
+        self.scope = Some(fields & outer.unwrap_or(TextFieldMask::MAX));
         let node = if self.context.is_dialect_1 { self.alternatives(true) } else { self.unary() };
         self.scope = outer;
         node

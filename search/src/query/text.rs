@@ -1,14 +1,14 @@
 //! Parses the words, phrases and patterns in a query.
 
 use super::parser::{ParseResult, Parser, combine};
-use super::{Node, Pattern, TextFields};
+use super::{Node, Pattern, TextFieldMask};
 use crate::error::Error;
 use crate::limits;
 use crate::words::{self, lower_case};
 
 impl<'a> Parser<'a> {
     pub(super) fn words(&mut self) -> ParseResult {
-        let fields = self.scope.unwrap_or(TextFields::MAX) & self.context.fields.unwrap_or(TextFields::MAX);
+        let fields = self.scope.unwrap_or(TextFieldMask::MAX) & self.context.fields.unwrap_or(TextFieldMask::MAX);
         // An apostrophe inside a word must not start a quoted phrase.
         if self.input.peek() == Some(b'\'') && self.input.follows_word() {
             return Err(self.input.syntax_error());
@@ -47,7 +47,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Expands a word to also match its synonyms and any words with the same stem or phonetic code.
-    fn expanded(&mut self, fields: TextFields, word: Vec<u8>) -> ParseResult {
+    fn expanded(&mut self, fields: TextFieldMask, word: Vec<u8>) -> ParseResult {
         let exact = |word| Node::Words { fields, pattern: Pattern::Exact(word) };
         let mut parts = Vec::new();
         if fields & self.phonetic != 0 {
@@ -95,7 +95,7 @@ impl<'a> Parser<'a> {
         Ok(Some(text))
     }
 
-    fn phrase(&mut self, fields: TextFields, text: &[u8]) -> ParseResult {
+    fn phrase(&mut self, fields: TextFieldMask, text: &[u8]) -> ParseResult {
         if text.is_empty() {
             if self.scope.is_some() && fields & self.definition.text_fields(|field| field.indexes_empty) == 0
             {

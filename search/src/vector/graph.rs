@@ -3,7 +3,7 @@
 //! When a node is removed, its neighbors are linked to each other. This preserves the graph's quality, and lets the
 //! next node reuse the ID and the memory.
 
-use super::links::Links;
+use super::links::AdjacencyLists;
 use super::space::{Vector, VectorSpace};
 use crate::deadline::Deadline;
 use crate::error::Error;
@@ -31,12 +31,12 @@ pub(super) struct Point {
 
 /// The nodes of a graph.
 #[derive(Clone)]
-pub(super) struct Points {
+pub(super) struct PointStore {
     pub space: VectorSpace,
     pub slab: Slab<Point>,
 }
 
-impl Points {
+impl PointStore {
     #[inline]
     fn near(&self, query: &Vector, node: u32) -> Candidate {
         Candidate::new(self.space.distance(query, &self.slab[node].vector, None), node)
@@ -136,7 +136,7 @@ pub(super) struct SearchParams<'a> {
 
 #[derive(Clone)]
 pub(super) struct Graph {
-    links: Links,
+    links: AdjacencyLists,
     /// The nodes above level 0, sorted by their top level.
     tall: SortedList<(usize, u32)>,
     /// The entry point for searches, which is a node on the highest level.
@@ -148,7 +148,7 @@ pub(super) struct Graph {
 impl Graph {
     pub(super) fn new(m: usize, ef_construction: usize, seed: u64) -> Graph {
         Graph {
-            links: Links::new(m),
+            links: AdjacencyLists::new(m),
             tall: SortedList::default(),
             entry: None,
             ef_construction: ef_construction.max(m),
@@ -175,7 +175,7 @@ impl Graph {
     }
 
     /// Searches for the nodes nearest to the query. Returns `None` if the search exceeds `beam.budget`.
-    pub(super) fn search(&self, points: &Points, beam: &SearchParams<'_>) -> Result<Option<Vec<u32>>, Error> {
+    pub(super) fn search(&self, points: &PointStore, beam: &SearchParams<'_>) -> Result<Option<Vec<u32>>, Error> {
         let Some(entry) = self.entry else { return Ok(Some(Vec::new())) };
         let start = self.descend(points, beam.query, entry, 0);
         let found = self.search_level(points, beam, &[start], 0)?;
@@ -183,7 +183,7 @@ impl Graph {
     }
 
     /// Walks greedily toward the query on the levels above `level`, and returns the nearest node found.
-    fn descend(&self, points: &Points, query: &Vector, entry: u32, level: usize) -> Candidate {
+    fn descend(&self, points: &PointStore, query: &Vector, entry: u32, level: usize) -> Candidate {
         let mut best = points.near(query, entry);
         for level in (level + 1..=self.links.top_level(entry)).rev() {
             loop {
@@ -203,7 +203,7 @@ impl Graph {
     /// Searches one level. Returns the nodes sorted by distance, or `None` if the budget runs out.
     fn search_level(
         &self,
-        points: &Points,
+        points: &PointStore,
         beam: &SearchParams<'_>,
         starts: &[Candidate],
         level: usize,
@@ -246,7 +246,7 @@ impl Graph {
         }
     }
 
-    pub(super) fn insert(&mut self, points: &Points, node: u32) {
+    pub(super) fn insert(&mut self, points: &PointStore, node: u32) {
         let m = self.links.capacity(1);
         let top_level = (0..MAX_LEVEL).take_while(|_| self.rng.usize(..m) == 0).count();
         self.raise(node, top_level);
@@ -278,7 +278,7 @@ impl Graph {
 
     /// Tries to link `from` to `to`. If `from` has no room for another link, its neighbors are reselected, and `to`
     /// might not be chosen.
-    fn connect(&mut self, points: &Points, from: u32, to: u32, level: usize) {
+    fn connect(&mut self, points: &PointStore, from: u32, to: u32, level: usize) {
         let targets = self.links.targets(from, level);
         let capacity = self.links.capacity(level);
         if targets.len() < capacity {
@@ -315,7 +315,7 @@ impl Graph {
         }
     }
 
-    pub(super) fn remove(&mut self, points: &Points, node: u32, is_node: impl Fn(u32) -> bool) {
+    pub(super) fn remove(&mut self, points: &PointStore, node: u32, is_node: impl Fn(u32) -> bool) {
         let top_level = self.links.top_level(node);
         for level in 0..=top_level {
             let sources = self.links.sources(node, level).to_vec();
@@ -336,7 +336,7 @@ impl Graph {
     }
 
     /// Replaces a link from `source` to a removed node with a link to one of that node's neighbors, `targets`.
-    pub(super) fn bridge(&mut self, points: &Points, source: u32, targets: &[u32], level: usize) {
+    pub(super) fn bridge(&mut self, points: &PointStore, source: u32, targets: &[u32], level: usize) {
         let own = self.links.targets(source, level);
         let mut others = targets.to_vec();
         others.retain(|other| *other != source && !own.contains(other));
@@ -369,7 +369,7 @@ impl Graph {
     }
 
     /// If `node` has no incoming link on level 0, adds one from a node that it links to.
-    pub(super) fn ensure_incoming_link(&mut self, points: &Points, node: u32) {
+    pub(super) fn ensure_incoming_link(&mut self, points: &PointStore, node: u32) {
         if self.links.sources(node, 0).is_empty() {
             self.keep_reachable(node, &points.sorted(node, self.links.targets(node, 0)), 0);
         }
@@ -377,7 +377,7 @@ impl Graph {
 
     /// Reconnects the graph around a removed node. The nodes that linked to it (`sources`) get new outgoing links, and
     /// the nodes that it linked to (`targets`) get new incoming links.
-    fn repair(&mut self, points: &Points, sources: &[u32], targets: &[u32], level: usize) {
+    fn repair(&mut self, points: &PointStore, sources: &[u32], targets: &[u32], level: usize) {
         sources.iter().for_each(|&source| self.bridge(points, source, targets, level));
         let mut around = [sources, targets].concat();
         around.sort_unstable();

@@ -7,14 +7,14 @@ const GROWTH: usize = 8;
 
 /// A node's outgoing links (`targets`) and incoming links (`sources`) on one level.
 #[derive(Default)]
-struct Level {
+struct LevelLinks {
     targets: Vec<u32>,
     sources: Vec<u32>,
 }
 
-impl Level {
-    fn with_capacity(targets: usize, sources: usize) -> Level {
-        Level { targets: Vec::with_capacity(targets), sources: Vec::with_capacity(sources) }
+impl LevelLinks {
+    fn with_capacity(targets: usize, sources: usize) -> LevelLinks {
+        LevelLinks { targets: Vec::with_capacity(targets), sources: Vec::with_capacity(sources) }
     }
 
     fn heap_bytes(&self) -> usize {
@@ -23,9 +23,9 @@ impl Level {
 }
 
 /// Unlike a derived `Clone`, this preserves the capacities.
-impl Clone for Level {
-    fn clone(&self) -> Level {
-        let mut copy = Level::with_capacity(self.targets.capacity(), self.sources.capacity());
+impl Clone for LevelLinks {
+    fn clone(&self) -> LevelLinks {
+        let mut copy = LevelLinks::with_capacity(self.targets.capacity(), self.sources.capacity());
         copy.targets.extend(&self.targets);
         copy.sources.extend(&self.sources);
         copy
@@ -33,31 +33,31 @@ impl Clone for Level {
 }
 
 #[derive(Clone, Default)]
-struct Node {
-    base: Level,
-    upper: Box<[Level]>,
+struct NodeLinks {
+    base: LevelLinks,
+    upper: Box<[LevelLinks]>,
 }
 
 /// The links of all nodes, on all levels.
 ///
 /// **Invariant:** `b` is a target of `a` if and only if `a` is a source of `b`. Neither list contains duplicates.
 #[derive(Clone)]
-pub(super) struct Links {
+pub(super) struct AdjacencyLists {
     /// The maximum number of targets on an upper level. Level 0 has twice as many.
     m: usize,
-    nodes: Slab<Node>,
+    nodes: Slab<NodeLinks>,
     /// The memory allocated for nodes beyond their initial size.
     grown_bytes: usize,
 }
 
 /// Returns level 0 of a new node, with capacity for a typical number of links.
-fn base_level(m: usize) -> Level {
-    Level::with_capacity(2 * m, m * 3 / 2)
+fn base_level(m: usize) -> LevelLinks {
+    LevelLinks::with_capacity(2 * m, m * 3 / 2)
 }
 
-impl Links {
-    pub(super) fn new(m: usize) -> Links {
-        Links { m, nodes: Slab::with_heap_bytes(base_level(m).heap_bytes()), grown_bytes: 0 }
+impl AdjacencyLists {
+    pub(super) fn new(m: usize) -> AdjacencyLists {
+        AdjacencyLists { m, nodes: Slab::with_heap_bytes(base_level(m).heap_bytes()), grown_bytes: 0 }
     }
 
     /// Returns an exclusive upper bound on node IDs.
@@ -80,20 +80,20 @@ impl Links {
 
     /// Adds a node on level 0.
     pub(super) fn add_node(&mut self, node: u32) {
-        self.nodes.put(node, Node { base: base_level(self.m), upper: Box::default() });
+        self.nodes.put(node, NodeLinks { base: base_level(self.m), upper: Box::default() });
     }
 
     /// Adds the node to levels 1 through `top_level`. Requires: the node is currently only on level 0.
     pub(super) fn raise_node(&mut self, node: u32, top_level: usize) {
-        self.nodes[node].upper = (0..top_level).map(|_| Level::with_capacity(self.m, 0)).collect();
-        self.grown_bytes += top_level * (size_of::<Level>() + self.m * size_of::<u32>());
+        self.nodes[node].upper = (0..top_level).map(|_| LevelLinks::with_capacity(self.m, 0)).collect();
+        self.grown_bytes += top_level * (size_of::<LevelLinks>() + self.m * size_of::<u32>());
     }
 
     /// Removes the node from all levels. Requires: the node has no links.
     pub(super) fn remove_node(&mut self, node: u32) {
-        let Node { base, upper } = self.nodes.remove(node).expect("the node exists");
-        let lists = base.heap_bytes() + upper.iter().map(Level::heap_bytes).sum::<usize>();
-        self.grown_bytes -= size_of::<Node>() + size_of_val(&*upper) + lists - self.node_bytes();
+        let NodeLinks { base, upper } = self.nodes.remove(node).expect("the node exists");
+        let lists = base.heap_bytes() + upper.iter().map(LevelLinks::heap_bytes).sum::<usize>();
+        self.grown_bytes -= size_of::<NodeLinks>() + size_of_val(&*upper) + lists - self.node_bytes();
     }
 
     pub(super) fn top_level(&self, node: u32) -> usize {
@@ -131,12 +131,12 @@ impl Links {
     }
 
     #[inline]
-    fn level(&self, node: u32, level: usize) -> &Level {
+    fn level(&self, node: u32, level: usize) -> &LevelLinks {
         let node = &self.nodes[node];
         if level == 0 { &node.base } else { &node.upper[level - 1] }
     }
 
-    fn level_mut(&mut self, node: u32, level: usize) -> &mut Level {
+    fn level_mut(&mut self, node: u32, level: usize) -> &mut LevelLinks {
         let node = &mut self.nodes[node];
         if level == 0 { &mut node.base } else { &mut node.upper[level - 1] }
     }

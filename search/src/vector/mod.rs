@@ -8,4 +8,4 @@ mod store;
 
 pub(crate) use saved::hash as stable_hash;
 pub(crate) use space::{ElementType, Metric, Vector, VectorSpace};
-pub(crate) use store::{HnswParams, Neighbor, VectorId, Vectors};
+pub(crate) use store::{HnswParams, Neighbor, VectorId, VectorStore};

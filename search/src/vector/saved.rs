@@ -8,7 +8,7 @@
 //!  node   number (4) │ XXH3 of the vector (8) │ count of levels (1) │ for each level: count (2), numbers of the targets (4 each)
 //! ```
 
-use super::graph::{Graph, MAX_LEVEL, Points};
+use super::graph::{Graph, MAX_LEVEL, PointStore};
 use foldhash::HashMap;
 use roaring::RoaringBitmap;
 use twox_hash::XxHash3_64;
@@ -32,7 +32,7 @@ fn head(name: u64) -> Vec<u8> {
 pub(super) fn save<'a>(
     name: u64,
     graph: &'a Graph,
-    points: &'a Points,
+    points: &'a PointStore,
     unlinked: &'a RoaringBitmap,
 ) -> impl Iterator<Item = Vec<u8>> {
     let mut nodes = points.slab.iter().filter(|(id, _)| !unlinked.contains(*id)).peekable();
@@ -64,7 +64,7 @@ fn take<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
 }
 
 /// Parses the saved nodes, keyed by their saved IDs.
-fn read<'a>(name: u64, parts: &'a [Vec<u8>], points: &Points) -> Option<HashMap<[u8; 4], SavedNode<'a>>> {
+fn read<'a>(name: u64, parts: &'a [Vec<u8>], points: &PointStore) -> Option<HashMap<[u8; 4], SavedNode<'a>>> {
     let mut ids: HashMap<u64, u32> =
         points.slab.iter().map(|(id, point)| (hash(&point.vector.bytes), id)).collect();
     let head = head(name);
@@ -92,7 +92,7 @@ pub(super) fn restore(
     name: u64,
     parts: &[Vec<u8>],
     mut graph: Graph,
-    points: &Points,
+    points: &PointStore,
 ) -> Option<(Graph, RoaringBitmap)> {
     let nodes = read(name, parts, points)?;
     let mut kept = Vec::from_iter(nodes.values().filter_map(|node| Some((node.id?, &node.levels))));

@@ -1,6 +1,6 @@
 //! The vectors of one field, with a graph if the field is HNSW.
 
-use super::graph::{BATCH, Graph, Point, Points, SearchParams};
+use super::graph::{BATCH, Graph, Point, PointStore, SearchParams};
 use super::saved;
 use super::space::{Vector, VectorSpace};
 use crate::deadline::Deadline;
@@ -42,8 +42,8 @@ pub(crate) struct Neighbor {
 }
 
 #[derive(Clone)]
-pub(crate) struct Vectors {
-    points: Points,
+pub(crate) struct VectorStore {
+    points: PointStore,
     graph: Option<(Graph, HnswParams)>,
     /// The vectors that are not in the graph yet. Every search checks them by brute force.
     unlinked: RoaringBitmap,
@@ -59,10 +59,10 @@ pub(crate) struct Vectors {
     shared: usize,
 }
 
-impl Vectors {
-    pub(crate) fn new(space: VectorSpace, hnsw: Option<HnswParams>, seed: u64) -> Vectors {
-        Vectors {
-            points: Points { space, slab: Slab::default() },
+impl VectorStore {
+    pub(crate) fn new(space: VectorSpace, hnsw: Option<HnswParams>, seed: u64) -> VectorStore {
+        VectorStore {
+            points: PointStore { space, slab: Slab::default() },
             graph: hnsw.map(|hnsw| (Graph::new(hnsw.m, hnsw.ef_construction, seed), hnsw)),
             by_hash: SortedList::default(),
             hasher: FixedState::with_seed(seed),
@@ -127,11 +127,11 @@ impl Vectors {
 
     /// Rebuilds a saved graph, which is slow. The returned closure installs it, allowing for vectors that changed in
     /// the meantime.
-    pub(crate) fn restore(&self, name: u64, parts: &[Vec<u8>]) -> Option<impl FnOnce(&mut Vectors) + use<>> {
+    pub(crate) fn restore(&self, name: u64, parts: &[Vec<u8>]) -> Option<impl FnOnce(&mut VectorStore) + use<>> {
         let (graph, hnsw) = self.graph.clone().filter(|_| !self.has_links())?;
         let (mut graph, mut linked) = saved::restore(name, parts, graph, &self.points)?;
         let earlier = self.points.clone();
-        Some(move |later: &mut Vectors| {
+        Some(move |later: &mut VectorStore| {
             if later.has_links() {
                 return;
             }

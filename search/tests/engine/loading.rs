@@ -1,7 +1,7 @@
 //! Which keys an aggregation reads, and what it makes of those that have changed since its snapshot.
 
 use crate::support::{Shard, show, words};
-use balas_search::{Aggregation, Document, Index, Source, Table};
+use balas_search::{Aggregation, Document, Index, SourceValue, ResultTable};
 use protocol::ArgVec;
 use std::cell::Cell;
 
@@ -36,8 +36,8 @@ impl Fixture {
         Aggregation::parse(&self.shard.definition, &Vec::from_iter(args.as_argv().iter())).unwrap()
     }
 
-    fn run(&self, args: &ArgVec) -> Table {
-        let read_key = |key: &[u8], read: &mut dyn FnMut(Source<'_>, bool)| {
+    fn run(&self, args: &ArgVec) -> ResultTable {
+        let read_key = |key: &[u8], read: &mut dyn FnMut(SourceValue<'_>, bool)| {
             self.reads.set(self.reads.get() + 1);
             if let Some(stored) = self.shard.keys.get(key) {
                 read(stored.source(), self.written.iter().any(|written| written == key));
@@ -58,7 +58,7 @@ fn args(line: &str) -> ArgVec {
     words(line).into_iter().collect()
 }
 
-fn shown(table: Table) -> String {
+fn shown(table: ResultTable) -> String {
     let mut out = Vec::new();
     table.reply(&mut out, false, &|| false).unwrap();
     show(&out)

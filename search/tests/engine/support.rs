@@ -1,6 +1,6 @@
 //! An index with its keys, as the server combines them.
 
-use balas_search::{Definition, Document, Error, Hits, Index, Request, Source};
+use balas_search::{Definition, Document, Error, Hits, Index, Request, SourceValue};
 use keyspace::types::Limits;
 use keyspace::types::hash::HashValue;
 use protocol::{Decoder, Value};
@@ -44,10 +44,10 @@ pub(crate) enum Stored {
 }
 
 impl Stored {
-    pub(crate) fn source(&self) -> Source<'_> {
+    pub(crate) fn source(&self) -> SourceValue<'_> {
         match self {
-            Stored::Hash(hash) => Source::Hash { hash, now_ms: 1000 },
-            Stored::Json(value) => Source::Json(value),
+            Stored::Hash(hash) => SourceValue::Hash { hash, now_ms: 1000 },
+            Stored::Json(value) => SourceValue::Json(value),
         }
     }
 }

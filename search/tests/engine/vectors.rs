@@ -1,7 +1,7 @@
 //! Distances, and the recall of HNSW.
 
 use crate::support::{Shard, Stored, blob, keys_of};
-use balas_search::{Document, Source};
+use balas_search::{Document, SourceValue};
 use fastrand::Rng;
 use keyspace::types::Limits;
 
@@ -72,7 +72,7 @@ fn vectors_have_most_of_their_memory_before_they_are_in_the_graph() {
     for key in 0..COUNT {
         let text = format!("{:?}", [(); DIMENSIONS].map(|()| rng.f32()));
         let value = json::Value::parse(text.as_bytes()).expect("JSON");
-        shard.index.put(&key.to_le_bytes(), Document::extract(&shard.definition, Source::Json(&value)));
+        shard.index.put(&key.to_le_bytes(), Document::extract(&shard.definition, SourceValue::Json(&value)));
     }
     assert_eq!(shard.index.unlinked_vectors(), COUNT);
     let before = shard.index.memory_bytes();

@@ -21,28 +21,28 @@ impl DatabaseScope {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Databases {
+pub enum AllowedDatabases {
     All,
     Only(BTreeSet<usize>),
 }
 
-impl Databases {
+impl AllowedDatabases {
     /// Parses the numbers after `db=`.
-    pub fn parse(list: &[u8]) -> Result<Databases, RuleError> {
+    pub fn parse(list: &[u8]) -> Result<AllowedDatabases, RuleError> {
         let number = |text: &[u8]| match String::from_utf8_lossy(text).parse::<i64>() {
             Ok(db) if (0..=i64::from(i32::MAX)).contains(&db) => Ok(db as usize),
             Ok(_) => Err(RuleError::DatabaseOutOfRange),
             Err(_) => Err(RuleError::Syntax),
         };
-        list.split(|&byte| byte == b',').map(number).collect::<Result<_, _>>().map(Databases::Only)
+        list.split(|&byte| byte == b',').map(number).collect::<Result<_, _>>().map(AllowedDatabases::Only)
     }
 
     /// Returns the rule as ACL GETUSER shows it. It is empty if no database is allowed.
     pub fn describe(&self) -> String {
         match self {
-            Databases::All => "alldbs".to_owned(),
-            Databases::Only(allowed) if allowed.is_empty() => String::new(),
-            Databases::Only(allowed) => {
+            AllowedDatabases::All => "alldbs".to_owned(),
+            AllowedDatabases::Only(allowed) if allowed.is_empty() => String::new(),
+            AllowedDatabases::Only(allowed) => {
                 format!("db={}", allowed.iter().map(usize::to_string).collect::<Vec<_>>().join(","))
             }
         }
@@ -52,15 +52,15 @@ impl Databases {
     /// Redis nor Valkey before 9.1 can parse it.
     pub(crate) fn saved_rule(&self) -> String {
         match self {
-            Databases::All => String::new(),
-            Databases::Only(allowed) if allowed.is_empty() => "resetdbs".to_owned(),
-            Databases::Only(_) => self.describe(),
+            AllowedDatabases::All => String::new(),
+            AllowedDatabases::Only(allowed) if allowed.is_empty() => "resetdbs".to_owned(),
+            AllowedDatabases::Only(_) => self.describe(),
         }
     }
 
     /// Checks that every database used by the command is allowed.
     pub fn check(&self, spec: &Spec, argv: Argv<'_>, scope: DatabaseScope) -> Result<(), DenialReason> {
-        let Databases::Only(allowed) = self else { return Ok(()) };
+        let AllowedDatabases::Only(allowed) = self else { return Ok(()) };
         let is_denied = |&at: &usize| {
             let db = parse_i64(argv.get(at)).and_then(|db| usize::try_from(db).ok());
             db.is_some_and(|db| db < scope.count && !allowed.contains(&db))

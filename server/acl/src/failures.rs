@@ -22,12 +22,12 @@ const ADDRESSES_MAX: usize = 4096;
 
 /// The number of failed logins per address since its last successful login.
 #[derive(Default)]
-pub struct LoginFailures(Mutex<Generations>);
+pub struct LoginFailures(Mutex<FailureCounts>);
 
 /// Two generations of failure counts. When `new` fills up or ages out, it replaces `old`, whose addresses are
 /// forgotten. This bounds memory usage, and keeps the cost of a login independent of the number of addresses.
 #[derive(Default)]
-struct Generations {
+struct FailureCounts {
     new: HashMap<IpAddr, u32>,
     old: HashMap<IpAddr, u32>,
     began_ms: i64,
@@ -60,7 +60,7 @@ impl LoginFailures {
 
     /// Clears the failure counts of all addresses.
     pub fn reset(&self) {
-        *self.0.lock() = Generations::default();
+        *self.0.lock() = FailureCounts::default();
     }
 
     /// Clears an address's failure count after a successful login.

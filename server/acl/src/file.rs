@@ -1,9 +1,9 @@
 //! Loads and saves users and roles, either as `user` and `role` lines in redis.conf or in a separate `aclfile`.
 
 use crate::role::{self, PrincipalKind, Roles};
-use crate::{Acl, Hash, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
+use crate::{Acl, PasswordHash, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
 use command_table::secrets::REDACTED;
-use config::text_file::{self, Pitfall, Syntax, is_false_space};
+use config::text_file::{self, SyntaxMistake, Syntax, is_false_space};
 use config::{Config, Settings, bytes_of, quoted, text_of};
 use os::log;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,7 @@ impl Acl {
         if settings.requirepass.is_empty() && !extra.is_empty() {
             log::warning("WARNING: requirepass-extra has no effect without requirepass.");
         }
-        let accepts = |password: &str| rules.accepts(&Hash::of(&bytes_of(password)));
+        let accepts = |password: &str| rules.accepts(&PasswordHash::of(&bytes_of(password)));
         let effect = match () {
             () if settings.requirepass.is_empty() || !rules.is_on => return,
             () if rules.needs_no_password => "clients need NO password",
@@ -133,7 +133,7 @@ impl Acl {
         Err(errors)
     }
 
-    fn saved_lines(&self) -> BTreeMap<(PrincipalKind, Box<[u8]>), Words> {
+    fn saved_lines(&self) -> BTreeMap<(PrincipalKind, Box<[u8]>), LineTokens> {
         self.entries()
             .map(|(subject, name, rules)| ((subject, name.clone()), saved_words(subject, &name, &rules)))
             .collect()
@@ -172,7 +172,7 @@ impl Acl {
     }
 }
 
-type Words = Vec<Vec<u8>>;
+type LineTokens = Vec<Vec<u8>>;
 
 /// A `user` or `role` line of redis.conf: its kind, name and rules.
 type Declaration<'a> = (PrincipalKind, &'a str, &'a [String]);
@@ -184,7 +184,7 @@ fn split_declaration(line: &[String]) -> Declaration<'_> {
 }
 
 /// Formats a user or role as a line for the ACL file, split into words.
-pub(crate) fn saved_words(subject: PrincipalKind, name: &[u8], rules: &Rules) -> Words {
+pub(crate) fn saved_words(subject: PrincipalKind, name: &[u8], rules: &Rules) -> LineTokens {
     // Quote rules that would be misread inside a parenthesized selector, where quotes are interpreted and a trailing
     // `)` closes the selector.
     let saved = |rule: &Vec<u8>| quoted_if(has_quotes(rule) || rule.ends_with(b")"), rule);
@@ -277,7 +277,7 @@ fn first_invalid(
 }
 
 /// The name and the rules of a user or role.
-type Line = (PrincipalKind, Box<[u8]>, Rules);
+type ParsedDeclaration = (PrincipalKind, Box<[u8]>, Rules);
 
 /// Validates a line of ACL LIST. The error names the user or role, and never contains a password.
 pub fn check_line(line: &str) -> Result<(), String> {
@@ -303,7 +303,7 @@ pub fn may_replicate(line: &str, all: &[String]) -> bool {
 
 /// Parses a line of the ACL file. Returns `None` for a blank line or a comment. Error messages are meant to be appended
 /// to `file:line`.
-fn read_line(line: &[u8], all_channels: bool) -> Result<Option<Line>, String> {
+fn read_line(line: &[u8], all_channels: bool) -> Result<Option<ParsedDeclaration>, String> {
     if line.is_empty() || line.starts_with(b"#") {
         return Ok(None);
     }
@@ -315,15 +315,15 @@ fn read_line(line: &[u8], all_channels: bool) -> Result<Option<Line>, String> {
         true => read_words(&words, all_channels).or_else(|error| as_in_redis().or(Err(error))),
         false => as_in_redis().or_else(|_| read_words(&words, all_channels)),
     };
-    read.map(Some).map_err(|error| match Pitfall::of(line) {
+    read.map(Some).map_err(|error| match SyntaxMistake::of(line) {
         // Omit the original error, which could reveal a password joined to another word by a no-break space.
-        Some(_) if text_of(line).contains(is_false_space) => format!(": {}", Pitfall::FalseSpace),
+        Some(_) if text_of(line).contains(is_false_space) => format!(": {}", SyntaxMistake::FalseSpace),
         Some(pitfall) => format!("{error}. {pitfall}"),
         None => error,
     })
 }
 
-fn read_words(words: &[&[u8]], all_channels: bool) -> Result<Line, String> {
+fn read_words(words: &[&[u8]], all_channels: bool) -> Result<ParsedDeclaration, String> {
     let (subject, name, rest) = match words {
         [b"user", name, rest @ ..] => (PrincipalKind::User, name, rest),
         [b"role", name, rest @ ..] => {

@@ -13,7 +13,7 @@
 //! blocked client's command may be run by another thread, which checks the rules directly.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod absent;
+mod unsupported_commands;
 mod check;
 mod databases;
 mod error;
@@ -27,9 +27,9 @@ mod unsaved;
 mod usage;
 mod user;
 
-pub use absent::contains as may_be_absent;
+pub use unsupported_commands::contains as may_be_absent;
 pub use check::{Call, explain, no_longer_permitted, no_perm, refusal};
-pub use databases::{DatabaseScope, Databases};
+pub use databases::{DatabaseScope, AllowedDatabases};
 pub use error::RuleError;
 pub use failures::network;
 pub use file::{check_declaration, check_line, may_replicate, redacted_rules};
@@ -37,7 +37,7 @@ pub use limits::Resource;
 pub use log::{Context, Denial, Reason};
 pub use selector::{DenialReason, Selector, is_channel_among};
 pub use usage::{DelayGuard, Usage, UsageDelta, UserConnectionGuard};
-pub use user::{Hash, Rules, User};
+pub use user::{PasswordHash, Rules, User};
 
 use config::Settings;
 use failures::LoginFailures;
@@ -67,7 +67,7 @@ pub struct ReloadedUsers {
 pub struct Acl {
     users: RwLock<BTreeMap<Box<[u8]>, Arc<User>>>,
     roles: RwLock<Roles>,
-    saved: RwLock<unsaved::Entries>,
+    saved: RwLock<unsaved::RulesByPrincipal>,
     /// The user of connections that have not authenticated. It is never removed, but its rules can change.
     pub default: Arc<User>,
     pub log: Log,
@@ -117,8 +117,8 @@ impl Acl {
 
     /// Returns the ACL DIGEST hash. The `sanitize-payload` flag is left out so that the result matches Valkey 9.2,
     /// which does not list that flag.
-    pub fn digest(&self) -> Hash {
-        Hash::of_all(self.lines_with(|part| part != b"sanitize-payload"))
+    pub fn digest(&self) -> PasswordHash {
+        PasswordHash::of_all(self.lines_with(|part| part != b"sanitize-payload"))
     }
 
     fn lines_with(&self, is_shown: fn(&[u8]) -> bool) -> impl Iterator<Item = Vec<u8>> {
@@ -130,7 +130,7 @@ impl Acl {
     }
 
     /// Returns the user if the name and the password are correct.
-    pub fn authenticate(&self, name: &[u8], password: &Hash) -> Option<Arc<User>> {
+    pub fn authenticate(&self, name: &[u8], password: &PasswordHash) -> Option<Arc<User>> {
         self.user(name).filter(|user| user.rules().accepts(password))
     }
 
@@ -216,7 +216,7 @@ fn initial_default(settings: &Settings) -> Rules {
     let mut rules = Rules::of_default();
     rules.require_password(&settings.requirepass);
     if !settings.requirepass.is_empty() && !settings.requirepass_extra.is_empty() {
-        rules.add_password(Hash::of(&config::bytes_of(&settings.requirepass_extra)));
+        rules.add_password(PasswordHash::of(&config::bytes_of(&settings.requirepass_extra)));
     }
     rules
 }

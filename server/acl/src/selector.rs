@@ -1,9 +1,9 @@
 //! A selector is a set of permissions. Each user has a root selector and may have others. A command is allowed if a
 //! single selector allows the command and all its keys, channels and databases.
 
-use crate::databases::Databases;
+use crate::databases::AllowedDatabases;
 use crate::error::RuleError;
-use crate::{Call, absent};
+use crate::{Call, unsupported_commands};
 use command_table::{Command, KeyFlags, table};
 use protocol::{Argv, glob};
 use std::collections::BTreeMap;
@@ -69,7 +69,7 @@ pub struct Selector {
     first_args: BTreeMap<usize, Vec<(bool, Vec<u8>)>>,
     keys: Vec<KeyPattern>,
     pub channels: Vec<Box<[u8]>>,
-    pub databases: Databases,
+    pub databases: AllowedDatabases,
     /// The command rules as `(is_allowed, name)` pairs, in the order applied. `commands` holds their combined effect.
     command_rules: Vec<(bool, String)>,
 }
@@ -87,7 +87,7 @@ impl Selector {
             first_args: BTreeMap::new(),
             keys: Vec::new(),
             channels: Vec::new(),
-            databases: Databases::All,
+            databases: AllowedDatabases::All,
             command_rules: Vec::new(),
         }
     }
@@ -104,7 +104,7 @@ impl Selector {
 
     /// Whether everything is allowed.
     pub fn is_unrestricted(&self) -> bool {
-        self.all_keys && self.all_channels && self.all_commands && self.databases == Databases::All
+        self.all_keys && self.all_channels && self.all_commands && self.databases == AllowedDatabases::All
     }
 
     /// Applies one rule. An invalid rule changes nothing.
@@ -117,10 +117,10 @@ impl Selector {
             _ if is("resetchannels") => (self.all_channels, self.channels) = (false, Vec::new()),
             _ if is("allcommands") || is("+@all") => self.set_all_commands(true),
             _ if is("nocommands") || is("-@all") => self.set_all_commands(false),
-            _ if is("alldbs") => self.databases = Databases::All,
-            _ if is("resetdbs") => self.databases = Databases::Only(Default::default()),
-            [b'd' | b'D', b'b' | b'B', b'=', list @ ..] => self.databases = Databases::parse(list)?,
-            [sign @ (b'+' | b'-'), name @ ..] if absent::contains(name) && find(name).is_none() => {
+            _ if is("alldbs") => self.databases = AllowedDatabases::All,
+            _ if is("resetdbs") => self.databases = AllowedDatabases::Only(Default::default()),
+            [b'd' | b'D', b'b' | b'B', b'=', list @ ..] => self.databases = AllowedDatabases::parse(list)?,
+            [sign @ (b'+' | b'-'), name @ ..] if unsupported_commands::contains(name) && find(name).is_none() => {
                 self.change_absent(name, *sign == b'+');
             }
             [b'~', pattern @ ..] => self.add_key_pattern(KeyPermissions::all(), pattern)?,

@@ -3,15 +3,15 @@
 use crate::file::saved_words;
 use crate::role::PrincipalKind;
 use crate::{Acl, Rules};
-use config::{Config, Values, bytes_of};
+use config::{Config, ParamValues, bytes_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-pub(crate) type Entries = BTreeMap<(PrincipalKind, Box<[u8]>), Arc<Rules>>;
+pub(crate) type RulesByPrincipal = BTreeMap<(PrincipalKind, Box<[u8]>), Arc<Rules>>;
 
 impl Acl {
-    pub(crate) fn snapshot(&self) -> Entries {
+    pub(crate) fn snapshot(&self) -> RulesByPrincipal {
         self.entries().map(|(subject, name, rules)| ((subject, name), rules)).collect()
     }
 
@@ -20,7 +20,7 @@ impl Acl {
     pub fn rewrite_conf(
         &self,
         config: &Config,
-        write: impl FnOnce(&Values, &[String]) -> io::Result<()>,
+        write: impl FnOnce(&ParamValues, &[String]) -> io::Result<()>,
     ) -> io::Result<()> {
         let values = config.values();
         let mut written = self.snapshot();

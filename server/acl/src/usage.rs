@@ -87,12 +87,12 @@ pub struct Usage {
     pub memory_bytes: AtomicU64,
     /// The number of connections that are currently delayed by a rate limit.
     pub delayed: AtomicU64,
-    pub totals: Totals,
+    pub totals: UsageTotals,
 }
 
 /// A user's cumulative counters since startup or CONFIG RESETSTAT.
 #[derive(Default)]
-pub struct Totals {
+pub struct UsageTotals {
     pub commands: AtomicU64,
     pub in_bytes: AtomicU64,
     pub out_bytes: AtomicU64,
@@ -105,7 +105,7 @@ pub struct Totals {
     pub evicted: AtomicU64,
 }
 
-impl Totals {
+impl UsageTotals {
     pub fn reset(&self) {
         let sums = [&self.commands, &self.in_bytes, &self.out_bytes, &self.nanos];
         let events = [&self.delays, &self.refused, &self.evicted];

@@ -66,23 +66,23 @@ impl User {
 
 /// The SHA-256 of a password.
 #[derive(Clone, Copy, Debug)]
-pub struct Hash([u8; 32]);
+pub struct PasswordHash([u8; 32]);
 
-impl Hash {
-    pub fn of(password: &[u8]) -> Hash {
-        Hash(Sha256::digest(password).into())
+impl PasswordHash {
+    pub fn of(password: &[u8]) -> PasswordHash {
+        PasswordHash(Sha256::digest(password).into())
     }
 
     /// Parses 64 lowercase hexadecimal digits.
-    fn parse(text: &[u8]) -> Result<Hash, RuleError> {
+    fn parse(text: &[u8]) -> Result<PasswordHash, RuleError> {
         let bytes = base16ct::lower::decode_vec(text).map_err(|_| RuleError::BadHash)?;
-        bytes.try_into().map(Hash).map_err(|_| RuleError::BadHash)
+        bytes.try_into().map(PasswordHash).map_err(|_| RuleError::BadHash)
     }
 
     /// Returns an order-independent hash of a set of strings.
-    pub(crate) fn of_all(texts: impl Iterator<Item = Vec<u8>>) -> Hash {
-        let hashes = texts.map(|text| Hash::of(&text).0);
-        Hash(hashes.fold([0; 32], |sum, hash| std::array::from_fn(|at| sum[at] ^ hash[at])))
+    pub(crate) fn of_all(texts: impl Iterator<Item = Vec<u8>>) -> PasswordHash {
+        let hashes = texts.map(|text| PasswordHash::of(&text).0);
+        PasswordHash(hashes.fold([0; 32], |sum, hash| std::array::from_fn(|at| sum[at] ^ hash[at])))
     }
 
     /// Returns the first 32 bits of the hash, which are enough to distinguish one user's passwords.
@@ -95,7 +95,7 @@ impl Hash {
     }
 
     /// Compares two hashes in constant time, so that timing does not reveal where they differ.
-    fn is(&self, other: &Hash) -> bool {
+    fn is(&self, other: &PasswordHash) -> bool {
         self.0.iter().zip(&other.0).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
     }
 }
@@ -106,7 +106,7 @@ pub struct Rules {
     pub is_on: bool,
     pub needs_no_password: bool,
     skips_sanitizing: bool,
-    pub passwords: Vec<Hash>,
+    pub passwords: Vec<PasswordHash>,
     pub limits: Limits,
     /// The root selector, which every user has.
     pub root: Selector,
@@ -169,7 +169,7 @@ impl Rules {
 
     /// Whether the user can log in with this password. Checks every stored password, so that timing does not reveal
     /// which one matched.
-    pub(crate) fn accepts(&self, password: &Hash) -> bool {
+    pub(crate) fn accepts(&self, password: &PasswordHash) -> bool {
         if !self.is_on {
             return false;
         }
@@ -196,10 +196,10 @@ impl Rules {
             _ if is("sanitize-payload") => self.skips_sanitizing = false,
             _ if is("nopass") => self.set_no_password(true),
             _ if is("resetpass") => self.set_no_password(false),
-            [b'>', password @ ..] => self.add_password(Hash::of(password)),
-            [b'#', hash @ ..] => self.add_password(Hash::parse(hash)?),
-            [b'<', password @ ..] => self.remove_password(Hash::of(password))?,
-            [b'!', hash @ ..] => self.remove_password(Hash::parse(hash)?)?,
+            [b'>', password @ ..] => self.add_password(PasswordHash::of(password)),
+            [b'#', hash @ ..] => self.add_password(PasswordHash::parse(hash)?),
+            [b'<', password @ ..] => self.remove_password(PasswordHash::of(password))?,
+            [b'!', hash @ ..] => self.remove_password(PasswordHash::parse(hash)?)?,
             _ if rule.to_ascii_lowercase().starts_with(b"limit:") => {
                 self.limits.apply(&rule[b"limit:".len()..])?
             }
@@ -229,14 +229,14 @@ impl Rules {
         self.passwords.clear();
     }
 
-    pub(crate) fn add_password(&mut self, hash: Hash) {
+    pub(crate) fn add_password(&mut self, hash: PasswordHash) {
         if !self.passwords.iter().any(|known| known.is(&hash)) {
             self.passwords.push(hash);
         }
         self.needs_no_password = false;
     }
 
-    fn remove_password(&mut self, hash: Hash) -> Result<(), RuleError> {
+    fn remove_password(&mut self, hash: PasswordHash) -> Result<(), RuleError> {
         let at = self.passwords.iter().position(|known| known.is(&hash)).ok_or(RuleError::NoSuchPassword)?;
         self.passwords.remove(at);
         Ok(())
@@ -246,7 +246,7 @@ impl Rules {
     pub fn require_password(&mut self, password: &str) {
         self.set_no_password(password.is_empty());
         if !password.is_empty() {
-            self.add_password(Hash::of(&bytes_of(password)));
+            self.add_password(PasswordHash::of(&bytes_of(password)));
         }
     }
 

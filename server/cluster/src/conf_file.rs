@@ -11,7 +11,7 @@
 
 use cluster_bus::NodesConf;
 use config::strerror;
-use config::text_file::{self, Pitfall, Syntax};
+use config::text_file::{self, SyntaxMistake, Syntax};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use os::log;
@@ -166,12 +166,12 @@ fn decode(file: &[u8], path: &Path) -> io::Result<Vec<u8>> {
     let text = text_file::decode(file, Syntax::Nodes).map_err(|error| corrupted(path, error))?;
     if let Err(error) = NodesConf::parse(&text, false)
         && let Some(line) = text.split(|&byte| byte == b'\n').nth(error.line.saturating_sub(1))
-        && let Some(pitfall) = Pitfall::of(line)
+        && let Some(pitfall) = SyntaxMistake::of(line)
     {
         return Err(corrupted(
             path,
             match pitfall {
-                Pitfall::Comment => format!("{error}. This file cannot have comments"),
+                SyntaxMistake::Comment => format!("{error}. This file cannot have comments"),
                 other => format!("{error}. {other}"),
             },
         ));

@@ -1,7 +1,7 @@
 //! Chooses the endpoints reported in redirections, and redirects blocked clients.
 
 use crate::Routing;
-use cluster_bus::{ClientKind, RouteNode};
+use cluster_bus::{ClientConnectionKind, RouteNode};
 use command_table::Flags;
 use config::{Endpoint, Settings};
 use protocol::{ReplyError, Slot};
@@ -40,8 +40,8 @@ pub fn endpoint<'n>(preferred: Endpoint, ip: &'n str, hostname: &'n str) -> Opti
 }
 
 /// Returns the connection properties that determine which node addresses a client is given.
-pub fn client_kind(session: &Session) -> ClientKind {
-    ClientKind {
+pub fn client_kind(session: &Session) -> ClientConnectionKind {
+    ClientConnectionKind {
         uses_tls: session.is(SessionFlags::TLS),
         uses_ipv6: session.peer().starts_with('['),
         is_internal: session.wants_internal_addresses(),

@@ -69,14 +69,14 @@ pub(crate) enum HandshakeError {
 }
 
 /// This node's key pair, and the public keys of the peers that it has seen.
-pub(crate) struct Identities {
+pub(crate) struct IdentityStore {
     path: PathBuf,
-    keys: Mutex<Keys>,
+    keys: Mutex<IdentityKeys>,
     /// Serializes saves of the key file.
     saving: Mutex<()>,
 }
 
-struct Keys {
+struct IdentityKeys {
     private: Key,
     public: Key,
     others: BTreeMap<NodeId, Key>,
@@ -84,9 +84,9 @@ struct Keys {
     has_file: bool,
 }
 
-impl Identities {
+impl IdentityStore {
     /// Loads the keys. If there is no file, generates a key pair, which is saved before the first handshake.
-    pub(crate) fn open(conf: &Path) -> io::Result<Identities> {
+    pub(crate) fn open(conf: &Path) -> io::Result<IdentityStore> {
         let path = PathBuf::from(format!("{}.keys", conf.display()));
         let keys = match text_file::read(&path, Syntax::Nodes) {
             Ok(text) => parse(&String::from_utf8_lossy(&text)).ok_or_else(|| {
@@ -99,7 +99,7 @@ impl Identities {
             Err(error) if error.kind() == io::ErrorKind::NotFound => new_keys()?,
             Err(error) => return Err(error),
         };
-        Ok(Identities { path, keys: Mutex::new(keys), saving: Mutex::default() })
+        Ok(IdentityStore { path, keys: Mutex::new(keys), saving: Mutex::default() })
     }
 
     /// Returns the node ID derived from this node's public key.
@@ -165,11 +165,11 @@ impl Identities {
     }
 }
 
-fn new_keys() -> io::Result<Keys> {
+fn new_keys() -> io::Result<IdentityKeys> {
     let pair = builder(&[0; KEY_BYTES]).generate_keypair().map_err(io::Error::other)?;
     let key = |bytes: Vec<u8>| Key::try_from(bytes).map_err(|_| io::Error::other("a key of another length"));
     let (private, public) = (key(pair.private)?, key(pair.public)?);
-    Ok(Keys { private, public, others: BTreeMap::new(), is_changed: false, has_file: false })
+    Ok(IdentityKeys { private, public, others: BTreeMap::new(), is_changed: false, has_file: false })
 }
 
 fn builder(secret: &Key) -> Builder<'_> {
@@ -185,7 +185,7 @@ fn parse_key(text: &str) -> Option<Key> {
     base16ct::mixed::decode_vec(text).ok()?.try_into().ok()
 }
 
-fn parse(text: &str) -> Option<Keys> {
+fn parse(text: &str) -> Option<IdentityKeys> {
     let mut lines = text.lines();
     let private = parse_key(lines.next()?.strip_prefix("private ")?)?;
     let public = parse_key(lines.next()?.strip_prefix("public ")?)?;
@@ -193,7 +193,7 @@ fn parse(text: &str) -> Option<Keys> {
         let (id, key) = line.split_once(' ')?;
         Some((NodeId::parse(id.as_bytes())?, parse_key(key)?))
     });
-    Some(Keys { private, public, others: others.collect::<Option<_>>()?, is_changed: false, has_file: true })
+    Some(IdentityKeys { private, public, others: others.collect::<Option<_>>()?, is_changed: false, has_file: true })
 }
 
 /// The result of a successful handshake: the peer's verified node ID and the session keys.
@@ -206,7 +206,7 @@ pub(crate) struct AuthenticatedPeer {
 
 /// Performs the connecting side of the handshake, after [`GREETING`] has been sent.
 pub(crate) async fn connect(
-    identities: &Identities,
+    identities: &IdentityStore,
     secret: Secret,
     own_id: NodeId,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -222,7 +222,7 @@ pub(crate) async fn connect(
 
 /// Performs the accepting side of the handshake, after [`GREETING`] has been read. The peer must know one of `secrets`.
 pub(crate) async fn accept(
-    identities: &Identities,
+    identities: &IdentityStore,
     secrets: &[Secret],
     own_id: NodeId,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -243,7 +243,7 @@ pub(crate) async fn accept(
     Err(snow::Error::Decrypt.into())
 }
 
-fn checked(identities: &Identities, noise: &HandshakeState, id: &[u8]) -> Result<NodeId, HandshakeError> {
+fn checked(identities: &IdentityStore, noise: &HandshakeState, id: &[u8]) -> Result<NodeId, HandshakeError> {
     let id = NodeId::parse(id).ok_or(HandshakeError::NodeId)?;
     let key =
         noise.get_remote_static().and_then(|key| Key::try_from(key).ok()).ok_or(HandshakeError::NodeId)?;
@@ -314,14 +314,14 @@ mod tests {
     use super::*;
     use tempfile::TempDir;
 
-    fn node_in(dir: &TempDir, name: &str) -> Identities {
-        Identities::open(&dir.path().join(name)).expect("the folder exists")
+    fn node_in(dir: &TempDir, name: &str) -> IdentityStore {
+        IdentityStore::open(&dir.path().join(name)).expect("the folder exists")
     }
 
     type Outcome = Result<AuthenticatedPeer, HandshakeError>;
 
     /// Connects node `a` to node `b`. Each has an ID and a secret.
-    fn shake(a: (&Identities, NodeId, &str), b: (&Identities, NodeId, &str)) -> (Outcome, Outcome) {
+    fn shake(a: (&IdentityStore, NodeId, &str), b: (&IdentityStore, NodeId, &str)) -> (Outcome, Outcome) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let (mut to_b, mut to_a) = tokio::io::duplex(1 << 16);
         runtime.block_on(async {
@@ -401,7 +401,7 @@ mod tests {
         assert!(parse(&text).is_some());
         for end in [0, 10, text.len() - 2] {
             std::fs::write(&path, &text[..end]).expect("the folder exists");
-            assert!(Identities::open(&dir.path().join("a")).is_err(), "cut off at {end}");
+            assert!(IdentityStore::open(&dir.path().join("a")).is_err(), "cut off at {end}");
         }
     }
 }

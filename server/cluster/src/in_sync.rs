@@ -3,7 +3,7 @@
 use crate::{Cluster, MachineState};
 use cluster_bus::NodeId;
 use replication::CommitRule;
-use session::{HoldOwner, Ticket};
+use session::{HoldOwner, CommitTicket};
 use std::sync::atomic::Ordering::Relaxed;
 use store::{CommitStatus, Publication};
 
@@ -43,7 +43,7 @@ impl Cluster {
 
     /// Queues Pub/Sub messages for the other nodes. They are sent in order, once the writes up to `ticket` are
     /// committed.
-    pub fn publish_after(&self, ticket: Ticket, messages: impl Iterator<Item = Publication>) {
+    pub fn publish_after(&self, ticket: CommitTicket, messages: impl Iterator<Item = Publication>) {
         self.held_messages.lock().extend(messages.map(|message| (ticket, message)));
         self.publish_committed();
     }

@@ -45,9 +45,9 @@ use cluster_bus::{
     NodeIp, NodesConf, Seed,
 };
 use conf_file::ConfFile;
-use config::{Config, Identity, NoFailover, ReplicationMode, Settings};
-use identity::Identities;
-use link_states::LinkStates;
+use config::{Config, Identity, NoFailoverMode, ReplicationMode, Settings};
+use identity::IdentityStore;
+use link_states::UnsentBytesByLink;
 use os::work_memory::BUS;
 use os::{Tls, clock, log};
 use parking_lot::Mutex;
@@ -55,7 +55,7 @@ use queues::{HeaderDeduplicator, OutgoingMessage, QueuedMessage};
 use renewal::{LinkRenewal, LinkSecurity};
 use replication::Replication;
 use saves::SaveState;
-use session::{Gate, HoldOwner, Mailboxes, PauseScope, Shared, Ticket, UNTIL_RELEASED};
+use session::{Gate, HoldOwner, Mailboxes, PauseScope, SharedHandles, CommitTicket, UNTIL_RELEASED};
 use stats::Stats;
 use std::collections::VecDeque;
 use std::io;
@@ -87,14 +87,14 @@ pub struct Cluster {
     /// Sends socket-related actions to the bus thread.
     to_bus: tokio_mpsc::UnboundedSender<BusRequest>,
     bus_end: Mutex<Option<tokio_mpsc::UnboundedReceiver<BusRequest>>>,
-    links: LinkStates,
-    identities: Arc<Identities>,
+    links: UnsentBytesByLink,
+    identities: Arc<IdentityStore>,
     renewal: Mutex<LinkRenewal>,
     /// The state machine's decisions about the dataset or this node's role, queued until they are applied.
     decisions: DecisionQueue,
     conf: ConfFile,
     /// Pub/Sub messages that are waiting for their writes to be committed.
-    held_messages: Mutex<VecDeque<(Ticket, Publication)>>,
+    held_messages: Mutex<VecDeque<(CommitTicket, Publication)>>,
     /// The bus port, fixed at startup. `CONFIG SET port` does not change it.
     bus_port: u16,
     /// The server is still loading its files at startup.
@@ -120,7 +120,7 @@ struct MachineState {
 impl Cluster {
     /// Loads nodes.conf, or creates a new cluster with only this node.
     pub fn open(
-        shared: &Shared,
+        shared: &SharedHandles,
         data: Arc<Dataset>,
         tls: Arc<Tls>,
         replication: Arc<Replication>,
@@ -134,7 +134,7 @@ impl Cluster {
         let mut rng = fastrand::Rng::with_seed(os::random::seed());
         let mut actions = Vec::new();
         let mut cx = BusCx { now_ms, steady_ms: clock::steady_ms(), rng: &mut rng, out: &mut actions };
-        let identities = Arc::new(Identities::open(&conf.path)?);
+        let identities = Arc::new(IdentityStore::open(&conf.path)?);
         let machine = if bytes.is_empty() {
             Machine::with_id(&mut cx, bus_config(settings, bus_port), identities.own_id())
         } else {
@@ -166,7 +166,7 @@ impl Cluster {
             core: ComponentMutex::new(core),
             to_bus,
             bus_end: Mutex::new(Some(bus_end)),
-            links: LinkStates::default(),
+            links: UnsentBytesByLink::default(),
             identities,
             renewal: Mutex::new(LinkRenewal::new(settings)),
             decisions: DecisionQueue::default(),
@@ -398,8 +398,8 @@ fn bus_config(settings: &Settings, bus_port: u16) -> BusConfig {
         migration_barrier: settings.cluster_migration_barrier,
         allow_replica_migration: settings.cluster_allow_replica_migration,
         require_full_coverage: settings.cluster_require_full_coverage,
-        replica_no_failover: settings.cluster_replica_no_failover == NoFailover::Yes,
-        no_failover_if_empty: settings.cluster_replica_no_failover == NoFailover::IfEmpty,
+        replica_no_failover: settings.cluster_replica_no_failover == NoFailoverMode::Yes,
+        no_failover_if_empty: settings.cluster_replica_no_failover == NoFailoverMode::IfEmpty,
         replica_priority: settings.cluster_replica_priority,
         is_synchronous: settings.replication_mode == ReplicationMode::Sync,
         min_sync_replicas: settings.min_sync_replicas,

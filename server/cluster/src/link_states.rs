@@ -23,9 +23,9 @@ impl UnsentBytes {
 }
 
 #[derive(Default)]
-pub(crate) struct LinkStates(Mutex<HashMap<LinkId, Arc<UnsentBytes>>>);
+pub(crate) struct UnsentBytesByLink(Mutex<HashMap<LinkId, Arc<UnsentBytes>>>);
 
-impl LinkStates {
+impl UnsentBytesByLink {
     /// Returns a link's counter, creating it if necessary. The link need not be open yet.
     pub(crate) fn unsent(&self, link: LinkId) -> Arc<UnsentBytes> {
         self.0.lock().entry(link).or_default().clone()
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn messages_count_until_they_are_sent_or_their_link_is_closed() {
-        let links = LinkStates::default();
+        let links = UnsentBytesByLink::default();
         let [one, other] = [1, 2].map(LinkId::incoming);
         links.add(one, 100);
         links.add(other, 10);

@@ -223,12 +223,12 @@ impl LinkRenewal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use config::{Config, Values};
+    use config::{Config, ParamValues};
 
     const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
     fn settings(secret: &str, auth: ClusterAuth) -> Settings {
-        let defaults = Settings::clone(&Config::new(Values::default(), None).settings());
+        let defaults = Settings::clone(&Config::new(ParamValues::default(), None).settings());
         Settings { cluster_secret: secret.to_owned(), cluster_auth: auth, ..defaults }
     }
 

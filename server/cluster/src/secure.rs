@@ -13,7 +13,7 @@
 //! authentication method that its [`SecurityPolicy`] allows.
 
 use crate::Cluster;
-use crate::identity::{self, AuthenticatedPeer, GREETING, HandshakeError, Identities, Secret};
+use crate::identity::{self, AuthenticatedPeer, GREETING, HandshakeError, IdentityStore, Secret};
 use crate::renewal::{LinkSecurity, SecurityPolicy};
 use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::{NodeId, NodeIp};
@@ -95,7 +95,7 @@ impl FailedAddresses {
 
 /// Opens and accepts links, using a snapshot of the security settings.
 pub(crate) struct LinkOpener {
-    identities: Arc<Identities>,
+    identities: Arc<IdentityStore>,
     own_id: NodeId,
     settings: Arc<Settings>,
     policy: SecurityPolicy,

@@ -4,7 +4,7 @@
 //! to mean that the node's process has exited, and immediately vote to promote its replica.
 
 use config::Settings;
-use peers::Source;
+use peers::SourceAddresses;
 use socket2::SockRef;
 use std::io;
 use std::net::SocketAddr;
@@ -66,15 +66,15 @@ impl BusSocket {
 }
 
 /// Resolves `bind-source-addr`. Hostnames are looked up on a blocking thread.
-async fn resolve_source(text: &str) -> io::Result<Source> {
-    if let Some(source) = Source::without_lookup(text) {
+async fn resolve_source(text: &str) -> io::Result<SourceAddresses> {
+    if let Some(source) = SourceAddresses::without_lookup(text) {
         return Ok(source);
     }
     let name = text.to_owned();
-    Ok(tokio::task::spawn_blocking(move || Source::resolve(&name)).await?.unwrap_or_default())
+    Ok(tokio::task::spawn_blocking(move || SourceAddresses::resolve(&name)).await?.unwrap_or_default())
 }
 
-async fn connect_from(source: &Source, address: SocketAddr) -> io::Result<TcpStream> {
+async fn connect_from(source: &SourceAddresses, address: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::from_std(source.begin_to_connect(address)?)?;
     stream.writable().await?;
     stream.take_error()?.map_or(Ok(stream), Err)

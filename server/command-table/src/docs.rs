@@ -9,7 +9,7 @@ pub struct Docs {
     /// The argument syntax. Empty if the command takes no arguments.
     pub syntax: &'static str,
     pub tips: &'static [Tip],
-    pub deprecated: Option<Deprecated>,
+    pub deprecated: Option<Deprecation>,
     /// Whether the command is for internal use. Reported as the `syscmd` doc flag.
     pub is_internal: bool,
 }
@@ -28,7 +28,7 @@ impl Docs {
 }
 
 #[derive(Clone, Copy)]
-pub struct Deprecated {
+pub struct Deprecation {
     pub since: &'static str,
     pub replaced_by: &'static str,
 }

@@ -21,18 +21,18 @@ macro_rules! key {
 }
 
 mod docs;
-mod places;
+mod key_slots;
 mod row;
 pub mod secrets;
 mod spec;
 mod table;
 
 pub use docs::Tip;
-pub use places::{DbSlot, SlotTarget, collect_slots};
+pub use key_slots::{DbSlot, SlotTarget, collect_slots};
 pub use row::Row;
 pub use spec::{
     Acl, BeginSearch, ChannelSpec, DatabaseSpec, FindKeys, Flags, Group, KeyFlags, KeySpec, Spec,
 };
 pub use table::{
-    Command, CommandTable, Mode, SHORT_NAME_MAX, check_renames, is_command, prepare, register, table,
+    Command, CommandTable, ProcessMode, SHORT_NAME_MAX, check_renames, is_command, prepare, register, table,
 };

@@ -1,10 +1,10 @@
 //! Command declarations. Each command is declared by one `Row` in a table next to its handler. COMMAND output, ACL
 //! categories, routing, pre-execution checks and password redaction are all derived from that row.
 
-use crate::docs::{Deprecated, Docs, Tip};
-use crate::secrets::Secrets;
+use crate::docs::{Deprecation, Docs, Tip};
+use crate::secrets::SecretArgs;
 use crate::spec::{
-    Acl, ChannelSpec, DatabaseSpec, Flags, Group, KeyFinder, KeyFlags, KeySpec, Spec, VariableFlags,
+    Acl, ChannelSpec, DatabaseSpec, Flags, Group, KeyFinder, KeyFlags, KeySpec, Spec, KeyFlagsFn,
 };
 
 /// A command's declaration. Every row must set [`Row::since`], [`Row::summary`] and [`Row::complexity`].
@@ -31,7 +31,7 @@ impl<H: Copy + 'static> Row<H> {
             databases: DatabaseSpec::Selected,
             acl: Acl::empty(),
             group,
-            secrets: Secrets::None,
+            secrets: SecretArgs::None,
         };
         Row { spec, docs: Docs::BLANK, handler, subcommands: &[] }
     }
@@ -47,7 +47,7 @@ impl<H: Copy + 'static> Row<H> {
     }
 
     /// Sets the function that computes the actual flags of keys marked `VARIABLE_FLAGS`.
-    pub const fn variable_flags(mut self, of_call: VariableFlags) -> Row<H> {
+    pub const fn variable_flags(mut self, of_call: KeyFlagsFn) -> Row<H> {
         self.spec.variable_flags = Some(of_call);
         self
     }
@@ -89,7 +89,7 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    pub const fn secrets(mut self, secrets: Secrets) -> Row<H> {
+    pub const fn secrets(mut self, secrets: SecretArgs) -> Row<H> {
         self.spec.secrets = secrets;
         self
     }
@@ -106,7 +106,7 @@ impl<H: Copy + 'static> Row<H> {
     }
 
     pub const fn deprecated(mut self, since: &'static str, replaced_by: &'static str) -> Row<H> {
-        self.docs.deprecated = Some(Deprecated { since, replaced_by });
+        self.docs.deprecated = Some(Deprecation { since, replaced_by });
         self
     }
 

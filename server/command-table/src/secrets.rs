@@ -9,7 +9,7 @@ pub const REDACTED: &[u8] = b"(redacted)";
 
 /// Which arguments of a command are secret, as declared in its row.
 #[derive(Clone, Copy)]
-pub enum Secrets {
+pub enum SecretArgs {
     None,
     /// The arguments at the positions that the function returns.
     At(fn(Argv<'_>) -> Vec<usize>),
@@ -24,9 +24,9 @@ pub enum Secrets {
 #[cold]
 pub fn of(command: &Command, argv: Argv<'_>) -> Vec<usize> {
     match command.spec.secrets {
-        Secrets::None => Vec::new(),
-        Secrets::At(positions) => positions(argv),
-        Secrets::UserNames | Secrets::UserRules => all_from(argv, 2),
+        SecretArgs::None => Vec::new(),
+        SecretArgs::At(positions) => positions(argv),
+        SecretArgs::UserNames | SecretArgs::UserRules => all_from(argv, 2),
     }
 }
 

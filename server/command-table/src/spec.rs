@@ -1,13 +1,13 @@
 //! The metadata needed to check, route and run a command: its arity, flags and keys.
 
-use crate::secrets::Secrets;
+use crate::secrets::SecretArgs;
 use protocol::{Argv, Module};
 
 /// A function that finds keys that key specs cannot describe. It passes each key's position and flags to the callback.
 pub(crate) type KeyFinder = fn(Argv<'_>, &mut dyn FnMut(usize, KeyFlags));
 
 /// A function that computes, from a command's arguments, the actual flags of a key marked [`KeyFlags::VARIABLE_FLAGS`].
-pub(crate) type VariableFlags = fn(Argv<'_>) -> KeyFlags;
+pub(crate) type KeyFlagsFn = fn(Argv<'_>) -> KeyFlags;
 
 bitflags::bitflags! {
     /// Command flags. Pre-execution checks depend on these flags, never on a command's name. The upper 32 bits are
@@ -247,7 +247,7 @@ impl KeySpec {
 
     /// Calls `f` with the position of each key. Fails if the arguments do not match.
     #[inline]
-    pub fn each(&self, argv: Argv<'_>, f: &mut impl FnMut(usize)) -> Result<(), BadKeys> {
+    pub fn each(&self, argv: Argv<'_>, f: &mut impl FnMut(usize)) -> Result<(), KeySpecMismatch> {
         let argc = argv.len();
         let begin = match self.begin {
             BeginSearch::Index(pos) => pos,
@@ -262,28 +262,28 @@ impl KeySpec {
                 let last = match last {
                     last if last >= 0 => begin + last as usize,
                     -1 if limit > 1 => begin + (argc - begin.min(argc)) / limit - 1,
-                    last => argc.checked_sub(last.unsigned_abs() as usize).ok_or(BadKeys)?,
+                    last => argc.checked_sub(last.unsigned_abs() as usize).ok_or(KeySpecMismatch)?,
                 };
                 (begin, last, step)
             }
             FindKeys::KeyNum { index, first, step } => {
                 if begin + index >= argc {
-                    return Err(BadKeys);
+                    return Err(KeySpecMismatch);
                 }
                 let count = protocol::number::parse_i64(argv.get(begin + index))
                     .filter(|&n| n >= 0)
-                    .ok_or(BadKeys)?;
+                    .ok_or(KeySpecMismatch)?;
                 if count == 0 {
                     return Ok(());
                 }
                 let last =
                     (count as usize - 1).checked_mul(step).and_then(|span| span.checked_add(begin + first));
-                (begin + first, last.ok_or(BadKeys)?, step)
+                (begin + first, last.ok_or(KeySpecMismatch)?, step)
             }
             FindKeys::Unknown => return Ok(()),
         };
         if last >= argc && first <= last {
-            return Err(BadKeys);
+            return Err(KeySpecMismatch);
         }
         (first..=last).step_by(step).for_each(f);
         Ok(())
@@ -335,7 +335,7 @@ pub enum DatabaseSpec {
 
 /// The arguments do not match the key specs.
 #[derive(Debug, PartialEq, Eq)]
-pub struct BadKeys;
+pub struct KeySpecMismatch;
 
 /// The definition of a command, without its handler and its documentation.
 pub struct Spec {
@@ -352,14 +352,14 @@ pub struct Spec {
     pub finder: Option<KeyFinder>,
     /// Whether `finder` reports all of the command's keys. If so, the key specs are used only in COMMAND output.
     pub(crate) finds_all: bool,
-    pub variable_flags: Option<VariableFlags>,
+    pub variable_flags: Option<KeyFlagsFn>,
     /// How the command accesses keys that it does not name. The user needs these permissions on all keys.
     pub all_keys: Option<KeyFlags>,
     pub channels: Option<ChannelSpec>,
     pub databases: DatabaseSpec,
     pub acl: Acl,
     pub group: Group,
-    pub secrets: Secrets,
+    pub secrets: SecretArgs,
 }
 
 impl Spec {
@@ -378,7 +378,7 @@ impl Spec {
 
     /// Calls `f` with the position of each key.
     #[inline]
-    pub fn each_key(&self, argv: Argv<'_>, mut f: impl FnMut(usize, KeyFlags)) -> Result<(), BadKeys> {
+    pub fn each_key(&self, argv: Argv<'_>, mut f: impl FnMut(usize, KeyFlags)) -> Result<(), KeySpecMismatch> {
         for spec in self.keys {
             if !spec.flags.contains(KeyFlags::NOT_KEY) && !self.finds_all {
                 spec.each(argv, &mut |pos| f(pos, spec.flags))?;
@@ -391,7 +391,7 @@ impl Spec {
     }
 
     /// Like [`Spec::each_key`], including shard channels, which are routed like keys.
-    pub fn each_routed(&self, argv: Argv<'_>, mut f: impl FnMut(usize)) -> Result<(), BadKeys> {
+    pub fn each_routed(&self, argv: Argv<'_>, mut f: impl FnMut(usize)) -> Result<(), KeySpecMismatch> {
         for spec in self.keys.iter().filter(|spec| spec.flags.contains(KeyFlags::NOT_KEY)) {
             spec.each(argv, &mut |pos| f(pos))?;
         }
@@ -478,7 +478,7 @@ mod tests {
     use super::*;
     use protocol::ArgVec;
 
-    fn keys(spec: KeySpec, line: &str) -> Result<Vec<usize>, BadKeys> {
+    fn keys(spec: KeySpec, line: &str) -> Result<Vec<usize>, KeySpecMismatch> {
         let argv: ArgVec = line.split(' ').map(str::as_bytes).collect();
         let mut found = Vec::new();
         spec.each(argv.as_argv(), &mut |pos| found.push(pos))?;
@@ -499,9 +499,9 @@ mod tests {
         assert_eq!(keys(KeySpec::index(1).range(-1, 2, 0), "mset a 1 b 2"), Ok(vec![1, 3]));
         assert_eq!(keys(KeySpec::index(1).range(-2, 1, 0), "blpop a b 0"), Ok(vec![1, 2]));
         assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion 2 a b x"), Ok(vec![2, 3]));
-        assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion 3 a b"), Err(BadKeys));
-        assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion x a b"), Err(BadKeys));
-        assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion 9223372036854775807 a b"), Err(BadKeys));
+        assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion 3 a b"), Err(KeySpecMismatch));
+        assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion x a b"), Err(KeySpecMismatch));
+        assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion 9223372036854775807 a b"), Err(KeySpecMismatch));
         let streams = KeySpec::keyword("STREAMS", 1).range(-1, 1, 2);
         assert_eq!(keys(streams, "xread count 1 streams a b 0 0"), Ok(vec![4, 5]));
         assert_eq!(keys(streams, "xread count 1"), Ok(vec![]));

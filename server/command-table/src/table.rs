@@ -36,7 +36,7 @@ fn fold(name: &[u8]) -> Option<u64> {
 }
 
 impl Command {
-    fn new(entry: &Entry, container: Option<&'static Spec>, next_id: &mut usize) -> Command {
+    fn new(entry: &RowMetadata, container: Option<&'static Spec>, next_id: &mut usize) -> Command {
         use super::spec::{BeginSearch, FindKeys, KeyFlags};
         let spec = entry.spec;
         let full_name =
@@ -111,23 +111,23 @@ pub const SHORT_NAME_MAX: usize = 32;
 
 /// Whether the process is a server or a Sentinel, which determines the available commands.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub enum Mode {
+pub enum ProcessMode {
     #[default]
     Server,
     Sentinel,
 }
 
-impl Mode {
+impl ProcessMode {
     fn has(self, command: &Command) -> bool {
         match self {
-            Mode::Server => !command.has(Flags::ONLY_SENTINEL),
-            Mode::Sentinel => command.has(Flags::SENTINEL),
+            ProcessMode::Server => !command.has(Flags::ONLY_SENTINEL),
+            ProcessMode::Sentinel => command.has(Flags::SENTINEL),
         }
     }
 }
 
 impl CommandTable {
-    pub fn new(mode: Mode, renames: &[Rename]) -> CommandTable {
+    pub fn new(mode: ProcessMode, renames: &[Rename]) -> CommandTable {
         let mut count = 0;
         let mut commands: Vec<Command> =
             registered().iter().map(|entry| Command::new(entry, None, &mut count)).collect();
@@ -227,25 +227,25 @@ impl CommandTable {
 }
 
 /// A row of a command table without its handler.
-struct Entry {
+struct RowMetadata {
     spec: &'static Spec,
     docs: &'static Docs,
-    subcommands: Vec<Entry>,
+    subcommands: Vec<RowMetadata>,
 }
 
-impl Entry {
-    fn of<H: Copy>(row: &'static Row<H>) -> Entry {
-        Entry {
+impl RowMetadata {
+    fn of<H: Copy>(row: &'static Row<H>) -> RowMetadata {
+        RowMetadata {
             spec: &row.spec,
             docs: &row.docs,
-            subcommands: row.subcommands.iter().map(Entry::of).collect(),
+            subcommands: row.subcommands.iter().map(RowMetadata::of).collect(),
         }
     }
 }
 
-static REGISTERED: OnceLock<Vec<Entry>> = OnceLock::new();
+static REGISTERED: OnceLock<Vec<RowMetadata>> = OnceLock::new();
 
-fn registered() -> &'static [Entry] {
+fn registered() -> &'static [RowMetadata] {
     REGISTERED.get().expect("the commands are registered when the process starts")
 }
 
@@ -254,28 +254,28 @@ fn registered() -> &'static [Entry] {
 ///
 /// Requires: called before [`table`].
 pub fn register<H: Copy>(families: &[&'static [Row<H>]]) {
-    REGISTERED.get_or_init(|| families.iter().flat_map(|family| family.iter()).map(Entry::of).collect());
+    REGISTERED.get_or_init(|| families.iter().flat_map(|family| family.iter()).map(RowMetadata::of).collect());
 }
 
 /// A `rename-command` directive: the old and new names, in lowercase. An empty new name disables the command.
 type Rename = (String, String);
 
 /// The mode and the `rename-command` entries, stored by [`prepare`] until the table is built.
-static CHANGES: OnceLock<(Mode, Vec<Rename>)> = OnceLock::new();
+static CHANGES: OnceLock<(ProcessMode, Vec<Rename>)> = OnceLock::new();
 
 /// Returns the command table.
 pub fn table() -> &'static CommandTable {
     static TABLE: OnceLock<CommandTable> = OnceLock::new();
     TABLE.get_or_init(|| match CHANGES.get() {
         Some((mode, renames)) => CommandTable::new(*mode, renames),
-        None => CommandTable::new(Mode::default(), &[]),
+        None => CommandTable::new(ProcessMode::default(), &[]),
     })
 }
 
 /// Sets the mode and the renames that the command table will be built with.
 ///
 /// Requires: [`check_renames`] has accepted the names. Called once, before [`table`].
-pub fn prepare(mode: Mode, renames: &[Rename]) -> Result<(), String> {
+pub fn prepare(mode: ProcessMode, renames: &[Rename]) -> Result<(), String> {
     CHANGES.set((mode, renames.to_vec())).map_err(|_| "rename-command comes too late".to_owned())
 }
 

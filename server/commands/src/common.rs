@@ -5,7 +5,7 @@ pub(crate) mod digest;
 pub(crate) mod expiry;
 pub(crate) mod help;
 pub(crate) mod portable;
-pub(crate) mod room;
+pub(crate) mod memory_check;
 pub(crate) mod row;
 pub(crate) mod type_commands;
 

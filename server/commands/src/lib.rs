@@ -22,8 +22,8 @@ mod metrics;
 mod admin;
 
 pub use admin::introspection::all_docs;
-pub use admin::introspection::syntax::{Argument, Kind as ArgumentKind, arguments_of};
-pub use exec::cx::BusyServer;
+pub use admin::introspection::syntax::{Argument, ArgumentKind, arguments_of};
+pub use exec::cx::BusyScriptResponder;
 pub use exec::permissions::{WrongPassword, check_password, check_permission_now};
 pub use exec::replay::Loader;
 pub use exec::reply_limit::note_disconnection;
@@ -31,8 +31,8 @@ pub use exec::usage::CommandSizes;
 pub use exec::writes::{WriteRefusal, check_now as check_writes};
 pub use exec::{Batch, Executor, Invocation, Outcome, Replies, ServerConditions, SpecialAccess};
 pub use metrics::Metrics;
-pub use metrics::declare::{Group, InfoExposure, Metric, MetricKind, PrometheusExposure, Value, View};
-pub use metrics::values::Total;
+pub use metrics::declare::{MetricGroup, InfoExposure, Metric, MetricKind, PrometheusExposure, Value, MetricVisitor};
+pub use metrics::values::CallTotals;
 
 use crate::common::type_commands::TypeCommands;
 use crate::exec::handlers::CommandSpec;

@@ -161,7 +161,7 @@ fn administrative_commands_are_those_that_change_the_server() {
 
 mod rows {
     use command_table::{BeginSearch, FindKeys, Flags, KeyFlags};
-    use command_table::{CommandTable, Mode, SHORT_NAME_MAX, table};
+    use command_table::{CommandTable, ProcessMode, SHORT_NAME_MAX, table};
 
     #[test]
     fn names_are_unique_and_short() {
@@ -182,7 +182,7 @@ mod rows {
         super::register();
         let long = "x".repeat(SHORT_NAME_MAX + 8);
         let table =
-            CommandTable::new(Mode::Server, &[("get".into(), long.clone()), ("set".into(), String::new())]);
+            CommandTable::new(ProcessMode::Server, &[("get".into(), long.clone()), ("set".into(), String::new())]);
         assert!(table.find(b"GET").is_none() && table.find(b"set").is_none());
         let get = table.find(long.to_uppercase().as_bytes()).unwrap();
         assert_eq!((get.full_name.as_str(), get.spec.name), ("get", "get"));
@@ -227,11 +227,11 @@ mod queues {
     use command_table::SlotTarget;
     use command_table::table;
     use protocol::Argv;
-    use session::Queue;
+    use session::CommandQueue;
 
     use protocol::{ArgVec, Slot};
 
-    fn push(queue: &mut Queue, args: &[&[u8]]) {
+    fn push(queue: &mut CommandQueue, args: &[&[u8]]) {
         let command = table().find(args[0]).unwrap();
         let args: ArgVec = args.iter().copied().collect();
         let target = if command.one_key_first {
@@ -242,14 +242,14 @@ mod queues {
         queue.push(command, args.as_argv(), target, None);
     }
 
-    fn commands(queue: &Queue) -> Vec<Vec<Vec<u8>>> {
+    fn commands(queue: &CommandQueue) -> Vec<Vec<Vec<u8>>> {
         queue.iter().map(|queued| queued.argv.iter().map(<[u8]>::to_vec).collect()).collect()
     }
 
     #[test]
     fn what_went_in_comes_out_in_its_order() {
         super::register();
-        let mut queue = Queue::default();
+        let mut queue = CommandQueue::default();
         let long = vec![b'x'; 100_000];
         let all: [&[&[u8]]; 4] =
             [&[b"set", b"k", b""], &[b"ping"], &[b"mset", b"a", &long, b"b", b"2"], &[b"get", b""]];
@@ -269,7 +269,7 @@ mod queues {
         super::register();
         let buf = b"*2\r\n$3\r\nGET\r\n$1\r\na\r\n*2\r\n$3\r\nGET\r\n$2\r\nbc\r\n";
         let get = table().find(b"get").unwrap();
-        let mut queue = Queue::default();
+        let mut queue = CommandQueue::default();
         for ranges in [[(8, 11), (17, 18)], [(28, 31), (37, 39)]] {
             let argv = Argv::new(buf, &ranges);
             queue.push(get, argv, SlotTarget::One(Slot::of(argv.get(1))), None);
@@ -281,7 +281,7 @@ mod queues {
     #[test]
     fn one_that_was_cleared_begins_anew() {
         super::register();
-        let mut queue = Queue::default();
+        let mut queue = CommandQueue::default();
         push(&mut queue, &[b"set", b"k", b"v"]);
         queue.clear();
         assert!(queue.is_empty() && queue.memory_bytes() == 0);
@@ -292,17 +292,17 @@ mod queues {
 
 mod scripts {
     use command_table::{Flags, table};
-    use scripting::KeyReach::{self, DeclaredKeys, Everything, NamedKeys};
-    use scripting::{LibrarySet, Retention, Scripts, UNBOUNDED};
+    use scripting::KeyAccessScope::{self, DeclaredKeys, Everything, NamedKeys};
+    use scripting::{LibrarySet, Retention, ScriptingState, UNBOUNDED};
 
-    fn reach(code: &str) -> KeyReach {
+    fn reach(code: &str) -> KeyAccessScope {
         super::register();
-        let script = Scripts::default().load(code.as_bytes(), Retention::Pinned);
+        let script = ScriptingState::default().load(code.as_bytes(), Retention::Pinned);
         script.unwrap_or_else(|error| panic!("{code}: {}", error.escape_ascii())).reach()
     }
 
     /// Each line is a script.
-    fn assert_reach(expected: KeyReach, scripts: &str) {
+    fn assert_reach(expected: KeyAccessScope, scripts: &str) {
         let wrong = Vec::from_iter(scripts.lines().map(str::trim).filter(|code| reach(code) != expected));
         assert!(wrong.is_empty(), "{wrong:#?}");
     }
@@ -409,7 +409,7 @@ mod scripts {
         super::register();
         let reaches = |code: &str| {
             let (mut set, body) = (LibrarySet::default(), format!("#!lua name=l\n{code}"));
-            Scripts::default().load_library(&mut set, body.as_bytes(), false, None).unwrap();
+            ScriptingState::default().load_library(&mut set, body.as_bytes(), false, None).unwrap();
             Vec::from_iter(set.iter().flat_map(|library| &library.functions).map(|function| function.reach))
         };
         let plain = "local function flush() redis.call('FLUSHALL') end

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, OnceLock};
 
 /// The control groups of a process.
-pub struct Container {
+pub struct ProcessCgroups {
     version: &'static CgroupVersion,
     /// The directories of the process's cgroup and its ancestors, innermost first.
     groups: Vec<PathBuf>,
@@ -21,7 +21,7 @@ pub struct Container {
 
 /// The memory limit and usage of one cgroup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Group {
+pub struct CgroupUsage {
     pub limit_bytes: u64,
     /// The memory used by all of the group's processes, excluding caches that the kernel reclaims before an OOM kill.
     pub occupied_bytes: u64,
@@ -56,18 +56,18 @@ const V2: CgroupVersion = CgroupVersion {
     kernel_file: None,
 };
 
-impl Container {
+impl ProcessCgroups {
     /// Returns this process's cgroups, as detected on the first call.
-    pub fn own() -> &'static Container {
-        static OWN: LazyLock<Container> = LazyLock::new(|| {
+    pub fn own() -> &'static ProcessCgroups {
+        static OWN: LazyLock<ProcessCgroups> = LazyLock::new(|| {
             let [memberships, mounts] = [CGROUPS, MOUNTS].map(|file| file.read().unwrap_or_default());
-            Container::find(&memberships, &mounts, system_memory_bytes())
+            ProcessCgroups::find(&memberships, &mounts, system_memory_bytes())
         });
         &OWN
     }
 
     /// Locates the process's cgroups, given the contents of `/proc/self/cgroup` and `/proc/self/mountinfo`.
-    fn find(memberships: &str, mounts: &str, machine_bytes: u64) -> Container {
+    fn find(memberships: &str, mounts: &str, machine_bytes: u64) -> ProcessCgroups {
         let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
         let group = |is_wanted: &dyn Fn(&str) -> bool| {
             let mut lines = memberships.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
@@ -80,13 +80,13 @@ impl Container {
             Some(path) => (&V1, in_v1(path).unwrap_or_default()),
             None => (&V2, group(&str::is_empty).and_then(in_v2).unwrap_or_default()),
         };
-        Container { version, groups, machine_bytes, last_limit_bytes: AtomicU64::new(0) }
+        ProcessCgroups { version, groups, machine_bytes, last_limit_bytes: AtomicU64::new(0) }
     }
 
     /// Reads the limit and usage of each cgroup whose limit does not exceed the machine's memory. A limit equal to the
     /// machine's memory counts, because lxcfs reports the container's limit as total RAM. Returns `None` on a transient
     /// error, such as running out of file descriptors.
-    pub fn limited_groups(&self) -> Option<Vec<Group>> {
+    pub fn limited_groups(&self) -> Option<Vec<CgroupUsage>> {
         let mut limited = Vec::new();
         for (depth, dir) in self.groups.iter().enumerate() {
             let own_limit = self.version.limit_files.iter().try_fold(u64::MAX, |smallest, name| {
@@ -104,7 +104,7 @@ impl Container {
                 let usage = number(self.version.usage_file)?
                     .saturating_sub(self.version.kernel_file.map_or(Some(0), number)?);
                 let caches = self.version.reclaimable.iter().filter_map(|name| stat_field(&stat, name));
-                limited.push(Group { limit_bytes, occupied_bytes: caches.fold(usage, u64::saturating_sub) });
+                limited.push(CgroupUsage { limit_bytes, occupied_bytes: caches.fold(usage, u64::saturating_sub) });
             }
         }
         let smallest = limited.iter().map(|group| group.limit_bytes).min();
@@ -177,7 +177,7 @@ pub fn system_memory_bytes() -> u64 {
 
 /// Returns the container's limit, or else the size of the machine's memory.
 pub fn usable_memory_bytes() -> u64 {
-    Container::own().limit_bytes().unwrap_or_else(system_memory_bytes)
+    ProcessCgroups::own().limit_bytes().unwrap_or_else(system_memory_bytes)
 }
 
 #[cfg(test)]
@@ -200,7 +200,7 @@ mod tests {
             "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n35 22 0:30 {root} {mount_point} ro,nosuid shared:9 - {system}\n\
              36 22 0:31 / /nowhere rw - cgroup cgroup rw,cpu\n"
         );
-        let found = Container::find(memberships, &mounts, MACHINE_BYTES).limited_groups().unwrap();
+        let found = ProcessCgroups::find(memberships, &mounts, MACHINE_BYTES).limited_groups().unwrap();
         found.iter().map(|group| (group.limit_bytes, group.occupied_bytes)).collect()
     }
 

@@ -7,23 +7,23 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 /// A type that can be used for a `Settings` field.
-pub(crate) trait Field {
+pub(crate) trait SettingType {
     /// Converts a validated value. Panics if the directive table declares the wrong field type.
     fn of(value: &Value) -> Self;
 }
 
 /// A field type whose parameter accepts one of a fixed set of keywords.
-pub(crate) trait Choice: Copy + 'static {
+pub(crate) trait KeywordEnum: Copy + 'static {
     /// The keywords, in the order in which error messages list them.
     const NAMES: &[&str];
     /// The value for each keyword in `NAMES`.
     const VALUES: &[Self];
 }
 
-/// Implements [`Choice`].
+/// Implements [`KeywordEnum`].
 macro_rules! choices {
     ($type:ty { $($name:literal => $value:expr),* $(,)? }) => {
-        impl $crate::field::Choice for $type {
+        impl $crate::field::KeywordEnum for $type {
             const NAMES: &[&str] = &[$($name),*];
             const VALUES: &[Self] = &[$($value),*];
         }
@@ -31,7 +31,7 @@ macro_rules! choices {
 }
 pub(crate) use choices;
 
-/// Defines enums that implement [`Choice`]. Each variant is followed by its keywords.
+/// Defines enums that implement [`KeywordEnum`]. Each variant is followed by its keywords.
 macro_rules! choice_enums {
     ($(
         $(#[$doc:meta])*
@@ -45,7 +45,7 @@ macro_rules! choice_enums {
 }
 pub(crate) use choice_enums;
 
-impl<T: Choice> Field for T {
+impl<T: KeywordEnum> SettingType for T {
     fn of(value: &Value) -> T {
         T::VALUES[T::NAMES.iter().position(|name| *name == value.text()).expect("one of the choices")]
     }
@@ -53,7 +53,7 @@ impl<T: Choice> Field for T {
 
 macro_rules! integers {
     ($($type:ty),*) => {$(
-        impl Field for $type {
+        impl SettingType for $type {
             fn of(value: &Value) -> $type {
                 value.int().try_into().expect("the range of the parameter fits its field")
             }
@@ -62,57 +62,57 @@ macro_rules! integers {
 }
 integers!(u16, i32, u32, i64, u64, usize);
 
-impl Field for bool {
+impl SettingType for bool {
     fn of(value: &Value) -> bool {
         *value != Value::Bool(false)
     }
 }
 
-impl Field for f64 {
+impl SettingType for f64 {
     fn of(value: &Value) -> f64 {
         keyspace::types::number::parse_double(value.text().as_bytes()).expect("checked when it was set")
     }
 }
 
-impl Field for String {
+impl SettingType for String {
     fn of(value: &Value) -> String {
         value.text().to_owned()
     }
 }
 
-impl Field for PathBuf {
+impl SettingType for PathBuf {
     fn of(value: &Value) -> PathBuf {
         path_of(value.text())
     }
 }
 
-impl Field for Vec<String> {
+impl SettingType for Vec<String> {
     fn of(value: &Value) -> Vec<String> {
         value.text().split_ascii_whitespace().map(str::to_owned).collect()
     }
 }
 
-impl Field for Vec<f64> {
+impl SettingType for Vec<f64> {
     fn of(value: &Value) -> Vec<f64> {
         numbers(value)
     }
 }
 
-impl<const N: usize> Field for [i32; N] {
+impl<const N: usize> SettingType for [i32; N] {
     fn of(value: &Value) -> [i32; N] {
         numbers(value).try_into().expect("checked when it was set")
     }
 }
 
 /// Converts `host port` to a pair, and an empty value to `None`.
-impl Field for Option<(String, u16)> {
+impl SettingType for Option<(String, u16)> {
     fn of(value: &Value) -> Option<(String, u16)> {
         let (host, port) = value.text().split_once(' ')?;
         Some((host.to_owned(), port.parse().expect("checked when it was set")))
     }
 }
 
-impl Field for EventClasses {
+impl SettingType for EventClasses {
     fn of(value: &Value) -> EventClasses {
         EventClasses::parse(value.text()).expect("checked when it was set")
     }

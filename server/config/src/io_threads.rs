@@ -1,6 +1,6 @@
 //! The `io-threads` directive, whose value is a thread count or `auto`.
 
-use crate::field::Field;
+use crate::field::SettingType;
 use crate::value::{Param, Value};
 use std::num::NonZero;
 use std::sync::LazyLock;
@@ -13,25 +13,25 @@ static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct IoThreads {
+pub struct IoThreadsSetting {
     /// The configured thread count. For `auto`, the number of cores that the process may use.
     pub max: usize,
     /// Whether the number of active threads scales with the load.
     pub is_auto: bool,
 }
 
-impl IoThreads {
+impl IoThreadsSetting {
     /// Returns the number of threads that stay active when the server is idle.
     pub fn min(self) -> usize {
         if self.is_auto { 1 } else { self.max }
     }
 }
 
-impl Field for IoThreads {
-    fn of(value: &Value) -> IoThreads {
+impl SettingType for IoThreadsSetting {
+    fn of(value: &Value) -> IoThreadsSetting {
         match value.text() {
-            AUTO => IoThreads { max: (*CORES).min(MAX_IO_THREADS), is_auto: true },
-            number => IoThreads { max: number.parse().expect("checked when it was set"), is_auto: false },
+            AUTO => IoThreadsSetting { max: (*CORES).min(MAX_IO_THREADS), is_auto: true },
+            number => IoThreadsSetting { max: number.parse().expect("checked when it was set"), is_auto: false },
         }
     }
 }

@@ -3,10 +3,10 @@
 //!
 //! The configuration has three layers, each an immutable value:
 //! - [`params::PARAMS`], the table: each parameter's name, type, default, field and actions to run on a change;
-//! - [`Values`]: one value per row, as read from the file, the command line or CONFIG SET;
-//! - [`Settings`]: the values that the server uses, converted from `Values` to typed fields.
+//! - [`ParamValues`]: one value per row, as read from the file, the command line or CONFIG SET;
+//! - [`Settings`]: the values that the server uses, converted from `ParamValues` to typed fields.
 //!
-//! The server loads the current `Settings` once per batch of commands. CONFIG SET builds new `Values`, converts them to
+//! The server loads the current `Settings` once per batch of commands. CONFIG SET builds new `ParamValues`, converts them to
 //! `Settings`, and then installs both, or neither if it fails.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -19,7 +19,7 @@ mod field;
 mod io_threads;
 mod no_failover;
 mod params;
-mod reaction;
+mod apply_action;
 pub mod text_file;
 mod rewrite;
 pub mod reader;
@@ -37,10 +37,10 @@ pub use bytes::{bytes_of, path_of, quoted, text_of};
 pub use custom::strerror;
 pub use directive::{Directive, Effect, directives};
 pub use events::EventClasses;
-pub use io_threads::IoThreads;
-pub use no_failover::NoFailover;
+pub use io_threads::IoThreadsSetting;
+pub use no_failover::NoFailoverMode;
 pub use params::{PARAMS, Settings};
-pub use reaction::ApplyAction;
+pub use apply_action::ApplyAction;
 pub use rewrite::{REWRITE_MARKER, replace_file, rewrite, rewritten, rewritten_file};
 pub use search_options::{SEARCH_OPTIONS, search_directive};
 pub use slot_metrics::SlotMetrics;
@@ -49,10 +49,10 @@ pub use types::{
     Access, AppendFsync, BufferLimit, ClusterAuth, DisklessLoad, Endpoint, Identity, LogFormat,
     LogTimestamps, OnPropagationError, OomScore, ReplicationMode, Sanitize, VersionCheck,
 };
-pub use value::{Compatibility, Kind as ParamKind, Param, memory as memory_bytes};
+pub use value::{Compatibility, ParamKind, Param, memory as memory_bytes};
 
 use arc_swap::{ArcSwap, Guard};
-use field::{Choice, Field};
+use field::{KeywordEnum, SettingType};
 use foldhash::HashMap;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -63,7 +63,7 @@ use value::Value;
 
 /// One value per row of [`PARAMS`], in the table's order.
 #[derive(Clone)]
-pub struct Values {
+pub struct ParamValues {
     rows: Vec<Value>,
     /// Initial values that override the defaults for this process, by row.
     presets: HashMap<usize, Value>,
@@ -93,10 +93,10 @@ pub struct IncludedDirectives {
     pub acl_lines: Vec<Vec<String>>,
 }
 
-impl Default for Values {
-    fn default() -> Values {
+impl Default for ParamValues {
+    fn default() -> ParamValues {
         let rows = PARAMS.iter().map(Param::default_value).collect();
-        Values {
+        ParamValues {
             rows,
             presets: HashMap::default(),
             given_identity: Identity::Redis,
@@ -107,7 +107,7 @@ impl Default for Values {
     }
 }
 
-impl Values {
+impl ParamValues {
     pub fn get(&self, row: usize) -> &Value {
         &self.rows[row]
     }
@@ -127,7 +127,7 @@ impl Values {
     }
 
     pub fn identity(&self) -> Identity {
-        Field::of(&self.rows[identity_row()])
+        SettingType::of(&self.rows[identity_row()])
     }
 
     /// Sets the identity selected by the program name or the command line.
@@ -155,7 +155,7 @@ impl Values {
 
     /// Returns the directives that have no effect and warrant a warning. A directive qualifies if it is not marked
     /// harmless, and its value differs both from the one in `old` and from the Redis and Valkey defaults.
-    pub fn ignored(&self, old: &Values) -> Vec<&'static str> {
+    pub fn ignored(&self, old: &ParamValues) -> Vec<&'static str> {
         let is_ignored = |&row: &usize| {
             let param = &PARAMS[row];
             let value = &self.rows[row];
@@ -166,8 +166,8 @@ impl Values {
         changed.filter(is_ignored).map(|row| PARAMS[row].name).collect()
     }
 
-    /// Returns a warning that names the [ignored](Values::ignored) directives.
-    pub fn warning_of_ignored(&self, old: &Values) -> Option<String> {
+    /// Returns a warning that names the [ignored](ParamValues::ignored) directives.
+    pub fn warning_of_ignored(&self, old: &ParamValues) -> Option<String> {
         no_effect_warning(&self.ignored(old))
     }
 
@@ -181,7 +181,7 @@ impl Values {
     }
 
     /// Returns the actions needed to apply the changes from `old` to these values.
-    pub fn reactions_since(&self, old: &Values) -> BTreeSet<ApplyAction> {
+    pub fn reactions_since(&self, old: &ParamValues) -> BTreeSet<ApplyAction> {
         let changed = (0..PARAMS.len()).filter(|&row| self.rows[row] != old.rows[row]);
         changed.flat_map(|row| PARAMS[row].on_change).copied().collect()
     }
@@ -216,7 +216,7 @@ pub fn row_of(name: &str) -> Option<usize> {
 /// The server's current configuration.
 pub struct Config {
     settings: ArcSwap<Settings>,
-    values: Mutex<Values>,
+    values: Mutex<ParamValues>,
     /// The value that each row will have after a restart, unless the file is edited.
     saved: Mutex<Vec<Value>>,
     /// The file the server was started with, for CONFIG REWRITE.
@@ -229,7 +229,7 @@ pub struct Config {
 }
 
 impl Config {
-    pub fn new(values: Values, file: Option<PathBuf>) -> Config {
+    pub fn new(values: ParamValues, file: Option<PathBuf>) -> Config {
         let settings = ArcSwap::from_pointee(Settings::from_values(&values));
         let saved = Mutex::new(values.rows.clone());
         let values = Mutex::new(values);
@@ -245,7 +245,7 @@ impl Config {
     }
 
     /// Records that these values have been written to the file.
-    pub fn note_saved(&self, values: &Values) {
+    pub fn note_saved(&self, values: &ParamValues) {
         let mut saved = self.saved.lock();
         for row in (0..PARAMS.len()).filter(|row| !values.arguments.rows.contains(row)) {
             saved[row] = values.rows[row].clone();
@@ -288,7 +288,7 @@ impl Config {
         self.settings.load_full()
     }
 
-    pub fn values(&self) -> Values {
+    pub fn values(&self) -> ParamValues {
         self.values.lock().clone()
     }
 
@@ -348,11 +348,11 @@ impl Config {
     }
 
     /// Replaces the values and the settings.
-    pub fn replace(&self, _: ExclusiveProof<'_>, values: Values) {
+    pub fn replace(&self, _: ExclusiveProof<'_>, values: ParamValues) {
         self.store(values);
     }
 
-    fn store(&self, values: Values) {
+    fn store(&self, values: ParamValues) {
         let settings = Arc::new(Settings::from_values(&values));
         let mut current = self.values.lock();
         *current = values;

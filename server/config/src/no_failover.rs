@@ -1,21 +1,21 @@
 //! The value of the `cluster-replica-no-failover` directive.
 
-use crate::field::Field;
+use crate::field::SettingType;
 use crate::value::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NoFailover {
+pub enum NoFailoverMode {
     No,
     Yes,
     IfEmpty,
 }
 
-impl Field for NoFailover {
-    fn of(value: &Value) -> NoFailover {
+impl SettingType for NoFailoverMode {
+    fn of(value: &Value) -> NoFailoverMode {
         match value {
-            Value::Bool(false) => NoFailover::No,
-            Value::Bool(true) => NoFailover::Yes,
-            _ => NoFailover::IfEmpty,
+            Value::Bool(false) => NoFailoverMode::No,
+            Value::Bool(true) => NoFailoverMode::Yes,
+            _ => NoFailoverMode::IfEmpty,
         }
     }
 }

@@ -20,10 +20,10 @@
 
 use crate::custom;
 use crate::events::EventClasses;
-use crate::field::Choice;
-use crate::io_threads::{self, IoThreads};
-use crate::no_failover::NoFailover;
-use crate::reaction::ApplyAction::*;
+use crate::field::KeywordEnum;
+use crate::io_threads::{self, IoThreadsSetting};
+use crate::no_failover::NoFailoverMode;
+use crate::apply_action::ApplyAction::*;
 use crate::settings::table;
 use crate::slot_metrics::SlotMetrics;
 use crate::subnet::{self, Subnet};
@@ -129,7 +129,7 @@ table! {
     Param::bool("aof-timestamp-enabled", false) => aof_timestamp_enabled: bool;
     /// Disables automatic failover to this replica. With `if-empty`, this applies only until the replica has received data.
     Param::bool("cluster-replica-no-failover", false).alias("cluster-slave-no-failover").or_one_of(&["if-empty"]) =>
-        cluster_replica_no_failover: NoFailover;
+        cluster_replica_no_failover: NoFailoverMode;
     /// Among replicas with the same data, the one with the lowest value requests votes first. Valkey nodes and Balas nodes see
     /// each other's value as 0.
     Param::int("cluster-replica-priority", 0, 0..=U32_MAX).differs() => cluster_replica_priority: u32;
@@ -304,7 +304,7 @@ table! {
     Param::int("port", 6379, 0..=65535).on_change(&[Listen]) => port: u16;
     /// The number of [threads that serve clients](configuration.md#io-threads), up to 128, or `auto`. Unlike in Redis,
     /// they also run commands.
-    Param::custom("io-threads", "1", io_threads::parse).differs() => io_threads: IoThreads;
+    Param::custom("io-threads", "1", io_threads::parse).differs() => io_threads: IoThreadsSetting;
     /// The AOF is rewritten when it has grown by this percentage since the last rewrite. 0 disables automatic rewrites.
     Param::int("auto-aof-rewrite-percentage", 100, 0..=I32_MAX) => aof_rewrite_percentage: u64;
     /// A replica does not replace its master if their link was down for longer than about this many node timeouts. 0 means no

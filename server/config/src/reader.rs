@@ -1,7 +1,7 @@
 //! Parses redis.conf and its included files into directives. Used by both the server and the command-line tools.
 
-use crate::text_file::{self, Pitfall, Syntax};
-use crate::{PARAMS, REWRITE_MARKER, Values, bytes_of, path_of, strerror, text_of};
+use crate::text_file::{self, SyntaxMistake, Syntax};
+use crate::{PARAMS, REWRITE_MARKER, ParamValues, bytes_of, path_of, strerror, text_of};
 use glob::MatchOptions;
 use protocol::request::split_quoted;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ impl Location {
     pub fn warning(&self) -> Option<String> {
         let Location::Line { source, number, line } = self else { return None };
         let pitfall =
-            Pitfall::of(line).filter(|pitfall| *pitfall != Pitfall::Comment && !line.contains(&b'"'))?;
+            SyntaxMistake::of(line).filter(|pitfall| *pitfall != SyntaxMistake::Comment && !line.contains(&b'"'))?;
         Some(format!("{source}, line {number}: {pitfall}"))
     }
 }
@@ -64,7 +64,7 @@ pub struct DirectiveError {
 }
 
 /// Receives a configuration's directives in order.
-pub trait Reader {
+pub trait DirectiveVisitor {
     /// Returns the value of `dir` at this point in the configuration.
     fn dir(&self) -> &str;
 
@@ -134,7 +134,7 @@ pub trait Reader {
     }
 }
 
-impl Values {
+impl ParamValues {
     /// Sets the parameter at index `row` from a config line's arguments. The first `save` line replaces the save
     /// points, and later ones add to them.
     pub fn apply_line(&mut self, row: usize, args: &[String], is_first: bool) -> Result<(), String> {

@@ -1,6 +1,6 @@
 //! Generates [`Settings`] from the parameter table.
 
-use crate::Values;
+use crate::ParamValues;
 use crate::params::Settings;
 use crate::slot_metrics::SlotMetrics;
 use crate::types::{AppendFsync, Identity, PubsubDefault};
@@ -47,8 +47,8 @@ macro_rules! table {
                 $(#[allow(unused_mut)] let mut $shared = <$shared_type>::default();)*
                 $(
                     let _value = rows.next().expect("one value for each row");
-                    $(let $field = super::field::Field::of(_value);)?
-                    $($($part).+ = super::field::Field::of(_value);)?
+                    $(let $field = super::field::SettingType::of(_value);)?
+                    $($($part).+ = super::field::SettingType::of(_value);)?
                 )*
                 Settings { $($shared,)* $($($field,)?)* }
             }
@@ -58,7 +58,7 @@ macro_rules! table {
 pub(crate) use table;
 
 impl Settings {
-    pub fn from_values(values: &Values) -> Settings {
+    pub fn from_values(values: &ParamValues) -> Settings {
         let mut settings = Settings::from_rows(&values.rows);
         settings.client_memory_limit_bytes =
             memory_limit(settings.maxmemory_clients, settings.maxmemory_bytes);

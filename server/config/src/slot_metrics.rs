@@ -1,6 +1,6 @@
 //! The value of `cluster-slot-stats-enabled`.
 
-use crate::field::Field;
+use crate::field::SettingType;
 use crate::value::Value;
 
 bitflags::bitflags! {
@@ -39,7 +39,7 @@ impl SlotMetrics {
     }
 }
 
-impl Field for SlotMetrics {
+impl SettingType for SlotMetrics {
     fn of(value: &Value) -> SlotMetrics {
         SlotMetrics::named(value.text()).expect("checked by the parameter")
     }

@@ -1,6 +1,6 @@
 //! `priority-subnets`: ranges of IP addresses.
 
-use crate::field::Field;
+use crate::field::SettingType;
 use crate::value::Value;
 use std::net::IpAddr;
 
@@ -40,7 +40,7 @@ pub(crate) fn parse_list(words: &[String], _old: &str) -> Result<String, String>
     list(&text).and(Some(text)).ok_or_else(|| "Invalid IP address or CIDR subnet".into())
 }
 
-impl Field for Vec<Subnet> {
+impl SettingType for Vec<Subnet> {
     fn of(value: &Value) -> Vec<Subnet> {
         list(value.text()).expect("checked when it was set")
     }

@@ -28,14 +28,14 @@ pub fn directory() -> Option<PathBuf> {
 pub const OFFSET_MAX_MS: i64 = 36_525 * 86_400_000;
 
 #[derive(Clone, Copy, Default)]
-pub struct Request {
+pub struct ClockShiftRequest {
     pub serial: u64,
     /// How far the data clock is ahead of real time. It is negative for a start time in the past.
     pub offset_ms: i64,
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Report {
+pub struct ClockShiftReport {
     /// The serial number of the last request that the server applied.
     pub serial: u64,
     /// Whether expired keys remain because writes are paused. If so, the request must be repeated.
@@ -46,42 +46,42 @@ pub struct Report {
     pub master_port: u16,
 }
 
-impl Request {
+impl ClockShiftRequest {
     pub fn path(dir: &Path) -> PathBuf {
         dir.join("clock.request")
     }
 
     /// Reads the request. A missing file means an offset of 0.
-    pub fn read(dir: &Path) -> io::Result<Request> {
-        match read_numbers::<i64, 2>(&Request::path(dir)) {
+    pub fn read(dir: &Path) -> io::Result<ClockShiftRequest> {
+        match read_numbers::<i64, 2>(&ClockShiftRequest::path(dir)) {
             Ok([serial @ (0..), offset_ms]) if (-OFFSET_MAX_MS..=OFFSET_MAX_MS).contains(&offset_ms) => {
-                Ok(Request { serial: serial as u64, offset_ms })
+                Ok(ClockShiftRequest { serial: serial as u64, offset_ms })
             }
             Ok(_) => Err(io::ErrorKind::InvalidData.into()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Request::default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(ClockShiftRequest::default()),
             Err(error) => Err(error),
         }
     }
 
     pub fn write(self, dir: &Path) -> io::Result<()> {
-        write_numbers(&Request::path(dir), [self.serial as i64, self.offset_ms])
+        write_numbers(&ClockShiftRequest::path(dir), [self.serial as i64, self.offset_ms])
     }
 }
 
-impl Report {
+impl ClockShiftReport {
     pub fn path(dir: &Path) -> PathBuf {
         dir.join("clock.report")
     }
 
-    pub fn read(dir: &Path) -> io::Result<Report> {
-        let [serial, is_held, repl_offset, port] = read_numbers::<u64, 4>(&Report::path(dir))?;
+    pub fn read(dir: &Path) -> io::Result<ClockShiftReport> {
+        let [serial, is_held, repl_offset, port] = read_numbers::<u64, 4>(&ClockShiftReport::path(dir))?;
         let master_port = port.try_into().map_err(|_| io::ErrorKind::InvalidData)?;
-        Ok(Report { serial, is_held: is_held != 0, repl_offset, master_port })
+        Ok(ClockShiftReport { serial, is_held: is_held != 0, repl_offset, master_port })
     }
 
     pub fn write(self, dir: &Path) -> io::Result<()> {
         let numbers = [self.serial, self.is_held.into(), self.repl_offset, self.master_port.into()];
-        write_numbers(&Report::path(dir), numbers)
+        write_numbers(&ClockShiftReport::path(dir), numbers)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::params::FIELDS;
-use crate::value::Kind;
+use crate::value::ParamKind;
 
 #[test]
 fn names_are_unique_and_defaults_are_valid() {
@@ -25,7 +25,7 @@ fn names_are_unique_and_defaults_are_valid() {
 
 #[test]
 fn settings_follow_values() {
-    let config = Config::new(Values::default(), None);
+    let config = Config::new(ParamValues::default(), None);
     let mut values = config.values();
     values.set(row_of("SLAVE-PRIORITY").unwrap(), &["7".into()]).unwrap();
     values.set(row_of("maxmemory").unwrap(), &["2mb".into()]).unwrap();
@@ -38,18 +38,18 @@ fn settings_follow_values() {
 fn every_accepted_number_and_choice_fits_its_field() {
     for (row, param) in PARAMS.iter().enumerate() {
         let extremes = match param.kind {
-            Kind::Int(min, max)
-            | Kind::Memory(min, max)
-            | Kind::MemoryOrPercent(min, max)
-            | Kind::Octal(min, max) => vec![Value::Int(min), Value::Int(max)],
-            Kind::Bytes | Kind::BytesOrShare => vec![Value::Unsigned(u64::MAX)],
-            Kind::Choice(names) | Kind::Bool(names) => {
+            ParamKind::Int(min, max)
+            | ParamKind::Memory(min, max)
+            | ParamKind::MemoryOrPercent(min, max)
+            | ParamKind::Octal(min, max) => vec![Value::Int(min), Value::Int(max)],
+            ParamKind::Bytes | ParamKind::BytesOrShare => vec![Value::Unsigned(u64::MAX)],
+            ParamKind::Choice(names) | ParamKind::Bool(names) => {
                 names.iter().map(|&name| Value::Text(name.into())).collect()
             }
-            Kind::Text | Kind::Custom(_) => Vec::new(),
+            ParamKind::Text | ParamKind::Custom(_) => Vec::new(),
         };
         for value in extremes {
-            let mut values = Values::default();
+            let mut values = ParamValues::default();
             values.rows[row] = value.clone();
             let converted = std::panic::catch_unwind(|| Settings::from_values(&values));
             assert!(converted.is_ok(), "{}: {value:?}", param.name);
@@ -79,7 +79,7 @@ fn every_tls_setting_reloads_the_certificates() {
 
 #[test]
 fn reactions_run_once_in_their_order_and_only_for_changes() {
-    let old = Values::default();
+    let old = ParamValues::default();
     let mut new = old.clone();
     for (name, value) in [("port", "1"), ("tls-port", "2"), ("loglevel", "notice"), ("timeout", "3")] {
         new.set(row_of(name).unwrap(), &[value.into()]).unwrap();
@@ -90,7 +90,7 @@ fn reactions_run_once_in_their_order_and_only_for_changes() {
 #[test]
 fn each_directive_works_or_is_harmless_or_gives_a_warning_or_an_error() {
     for (row, (Directive { param, effect, .. }, field)) in directives().zip(FIELDS).enumerate() {
-        let (name, old) = (param.name, Values::default());
+        let (name, old) = (param.name, ParamValues::default());
         let warns = ["yes", "no", "3", "65536", "best-effort", "return"].iter().any(|&value| {
             let mut new = old.clone();
             field.is_empty()

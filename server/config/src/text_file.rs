@@ -155,7 +155,7 @@ pub fn is_false_space(c: char) -> bool {
 
 /// A common mistake in a configuration line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-pub enum Pitfall {
+pub enum SyntaxMistake {
     #[error(
         "The line contains a no-break space (U+00A0) or another invisible character, which does not separate words"
     )]
@@ -166,16 +166,16 @@ pub enum Pitfall {
     Comment,
 }
 
-impl Pitfall {
+impl SyntaxMistake {
     /// Returns the probable cause of an error in a line.
-    pub fn of(line: &[u8]) -> Option<Pitfall> {
+    pub fn of(line: &[u8]) -> Option<SyntaxMistake> {
         let line = text_of(line);
         if line.split_ascii_whitespace().any(begins_comment) {
-            Some(Pitfall::Comment)
+            Some(SyntaxMistake::Comment)
         } else if line.contains(is_false_space) {
-            Some(Pitfall::FalseSpace)
+            Some(SyntaxMistake::FalseSpace)
         } else {
-            line.contains(['“', '”', '„', '‘', '’']).then_some(Pitfall::TypographicQuotes)
+            line.contains(['“', '”', '„', '‘', '’']).then_some(SyntaxMistake::TypographicQuotes)
         }
     }
 }

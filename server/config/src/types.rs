@@ -1,6 +1,6 @@
 //! Structured and enumerated setting types, and their keywords.
 
-use crate::field::{Choice, Field, choice_enums, choices, numbers};
+use crate::field::{KeywordEnum, SettingType, choice_enums, choices, numbers};
 use crate::value::Value;
 use keyspace::evict::Policy;
 use persistence::Dialect;
@@ -13,7 +13,7 @@ pub struct SavePoint {
     pub changes: u64,
 }
 
-impl Field for Vec<SavePoint> {
+impl SettingType for Vec<SavePoint> {
     fn of(value: &Value) -> Vec<SavePoint> {
         let point = |pair: &[u64]| SavePoint { seconds: pair[0] as i64, changes: pair[1] };
         numbers(value).chunks_exact(2).map(point).collect()
@@ -57,7 +57,7 @@ pub struct BufferLimits {
     pub pubsub: BufferLimit,
 }
 
-impl Field for BufferLimits {
+impl SettingType for BufferLimits {
     fn of(value: &Value) -> BufferLimits {
         let n = numbers(value);
         let limit = |at| BufferLimit { hard_bytes: n[at], soft_bytes: n[at + 1], soft_seconds: n[at + 2] };
@@ -207,7 +207,7 @@ impl Identity {
     }
 }
 
-impl Choice for Policy {
+impl KeywordEnum for Policy {
     const NAMES: &[&str] = &{
         let mut names = [""; Policy::ALL.len()];
         let mut at = 0;

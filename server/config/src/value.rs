@@ -1,24 +1,24 @@
 //! The definition of a parameter: its name, type, range and default, and how its value is parsed and
 //! formatted.
 
-use crate::reaction::ApplyAction;
+use crate::apply_action::ApplyAction;
 use crate::types::Identity;
 use protocol::number::parse_bytes;
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 type Bounds = RangeInclusive<i64>;
-type Words = &'static [&'static str];
-type Parser = fn(words: &[String], old: &str) -> Result<String, String>;
+type Keywords = &'static [&'static str];
+type ParseFn = fn(words: &[String], old: &str) -> Result<String, String>;
 
 /// A parameter's value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Value {
     Bool(bool),
     Int(i64),
-    /// A [`Kind::Bytes`] value.
+    /// A [`ParamKind::Bytes`] value.
     Unsigned(u64),
-    /// A [`Kind::BytesOrShare`] percentage, and its current size in bytes.
+    /// A [`ParamKind::BytesOrShare`] percentage, and its current size in bytes.
     Share {
         percent: u8,
         bytes: u64,
@@ -28,9 +28,9 @@ pub enum Value {
 
 /// A parameter's type.
 #[derive(Clone, Copy)]
-pub enum Kind {
+pub enum ParamKind {
     /// `yes`, `no`, or one of these words.
-    Bool(Words),
+    Bool(Keywords),
     Int(i64, i64),
     /// Bytes, with units: `1k` is 1000, `1kb` is 1024, and so on up to `g`.
     Memory(i64, i64),
@@ -42,10 +42,10 @@ pub enum Kind {
     MemoryOrPercent(i64, i64),
     Octal(i64, i64),
     Text,
-    Choice(Words),
+    Choice(Keywords),
     /// A value with its own syntax. The parser takes the arguments and the old value, and returns the new value in
     /// canonical form.
-    Custom(Parser),
+    Custom(ParseFn),
 }
 
 #[derive(Clone, Copy)]
@@ -95,7 +95,7 @@ pub struct Param {
     pub name: &'static str,
     /// An alternative name, used by other Redis or Valkey versions.
     pub alias: Option<&'static str>,
-    pub kind: Kind,
+    pub kind: ParamKind,
     default: Value,
     /// See [`Param::in_valkey`].
     valkey_default: Option<&'static str>,
@@ -123,7 +123,7 @@ const NO_FLAGS: Flags = Flags {
 };
 
 impl Param {
-    const fn new(name: &'static str, kind: Kind, default: Value) -> Param {
+    const fn new(name: &'static str, kind: ParamKind, default: Value) -> Param {
         Param {
             name,
             alias: None,
@@ -140,43 +140,43 @@ impl Param {
     }
 
     pub const fn bool(name: &'static str, default: bool) -> Param {
-        Param::new(name, Kind::Bool(&[]), Value::Bool(default))
+        Param::new(name, ParamKind::Bool(&[]), Value::Bool(default))
     }
 
     pub const fn int(name: &'static str, default: i64, range: Bounds) -> Param {
-        Param::new(name, Kind::Int(*range.start(), *range.end()), Value::Int(default))
+        Param::new(name, ParamKind::Int(*range.start(), *range.end()), Value::Int(default))
     }
 
     pub const fn memory(name: &'static str, default: i64, range: Bounds) -> Param {
-        Param::new(name, Kind::Memory(*range.start(), *range.end()), Value::Int(default))
+        Param::new(name, ParamKind::Memory(*range.start(), *range.end()), Value::Int(default))
     }
 
     pub const fn bytes(name: &'static str, default: u64) -> Param {
-        Param::new(name, Kind::Bytes, Value::Unsigned(default))
+        Param::new(name, ParamKind::Bytes, Value::Unsigned(default))
     }
 
     pub(crate) const fn bytes_or_share(name: &'static str, default: u64) -> Param {
-        Param::new(name, Kind::BytesOrShare, Value::Unsigned(default))
+        Param::new(name, ParamKind::BytesOrShare, Value::Unsigned(default))
     }
 
     pub(crate) const fn memory_or_percent(name: &'static str, default: i64, range: Bounds) -> Param {
-        Param::new(name, Kind::MemoryOrPercent(*range.start(), *range.end()), Value::Int(default))
+        Param::new(name, ParamKind::MemoryOrPercent(*range.start(), *range.end()), Value::Int(default))
     }
 
     pub(crate) const fn octal(name: &'static str, default: i64, range: Bounds) -> Param {
-        Param::new(name, Kind::Octal(*range.start(), *range.end()), Value::Int(default))
+        Param::new(name, ParamKind::Octal(*range.start(), *range.end()), Value::Int(default))
     }
 
     pub const fn text(name: &'static str, default: &'static str) -> Param {
-        Param::new(name, Kind::Text, Value::Text(Cow::Borrowed(default)))
+        Param::new(name, ParamKind::Text, Value::Text(Cow::Borrowed(default)))
     }
 
-    pub(crate) const fn choice(name: &'static str, choices: Words, default: &'static str) -> Param {
-        Param::new(name, Kind::Choice(choices), Value::Text(Cow::Borrowed(default)))
+    pub(crate) const fn choice(name: &'static str, choices: Keywords, default: &'static str) -> Param {
+        Param::new(name, ParamKind::Choice(choices), Value::Text(Cow::Borrowed(default)))
     }
 
-    pub const fn custom(name: &'static str, default: &'static str, parse: Parser) -> Param {
-        Param::new(name, Kind::Custom(parse), Value::Text(Cow::Borrowed(default)))
+    pub const fn custom(name: &'static str, default: &'static str, parse: ParseFn) -> Param {
+        Param::new(name, ParamKind::Custom(parse), Value::Text(Cow::Borrowed(default)))
     }
 
     pub const fn alias(mut self, alias: &'static str) -> Param {
@@ -234,8 +234,8 @@ impl Param {
 
     /// Lets a boolean parameter also accept `words`, the keywords that later Redis or Valkey versions added. A `bool`
     /// field treats them as `yes`.
-    pub(crate) const fn or_one_of(mut self, words: Words) -> Param {
-        self.kind = Kind::Bool(words);
+    pub(crate) const fn or_one_of(mut self, words: Keywords) -> Param {
+        self.kind = ParamKind::Bool(words);
         self
     }
 
@@ -315,29 +315,29 @@ impl Param {
     }
 
     fn parse_kind(&self, words: &[String], old: &Value) -> Result<Value, String> {
-        if let Kind::Custom(parse) = self.kind {
+        if let ParamKind::Custom(parse) = self.kind {
             return parse(words, old.text()).map(|text| Value::Text(text.into()));
         }
         let [word] = words else { return Err("wrong number of arguments".into()) };
         match self.kind {
-            Kind::Bool(others) => match word.to_ascii_lowercase().as_str() {
+            ParamKind::Bool(others) => match word.to_ascii_lowercase().as_str() {
                 "yes" => Ok(Value::Bool(true)),
                 "no" => Ok(Value::Bool(false)),
                 other if others.contains(&other) => Ok(Value::Text(other.to_owned().into())),
                 _ => Err("argument must be 'yes' or 'no'".into()),
             },
-            Kind::Int(min, max) => {
+            ParamKind::Int(min, max) => {
                 let n = protocol::number::parse_i64(word.as_bytes());
                 within(n.ok_or("argument couldn't be parsed into an integer")?, min, max)
             }
-            Kind::Memory(min, max) => {
+            ParamKind::Memory(min, max) => {
                 within(memory(word).ok_or("argument must be a memory value")?, min, max)
             }
-            Kind::BytesOrShare if word.ends_with('%') => share(word),
-            Kind::Bytes | Kind::BytesOrShare => {
+            ParamKind::BytesOrShare if word.ends_with('%') => share(word),
+            ParamKind::Bytes | ParamKind::BytesOrShare => {
                 Ok(Value::Unsigned(parse_bytes(word).ok_or("argument must be a memory value")?))
             }
-            Kind::MemoryOrPercent(_, max) => match word.strip_suffix('%') {
+            ParamKind::MemoryOrPercent(_, max) => match word.strip_suffix('%') {
                 Some(percent) => match percent.parse::<i64>() {
                     Ok(percent @ 0..=100) => Ok(Value::Int(-percent)),
                     Ok(101..) => Err("percentage argument must be less or equal to 100".into()),
@@ -345,16 +345,16 @@ impl Param {
                 },
                 None => within(memory(word).ok_or("argument must be a memory or percent value")?, 0, max),
             },
-            Kind::Octal(min, max) => {
+            ParamKind::Octal(min, max) => {
                 let n = i64::from_str_radix(word, 8);
                 within(n.map_err(|_| "argument couldn't be parsed as an octal number")?, min, max)
             }
-            Kind::Text => Ok(Value::Text(word.clone().into())),
-            Kind::Choice(choices) => match choices.iter().find(|choice| choice.eq_ignore_ascii_case(word)) {
+            ParamKind::Text => Ok(Value::Text(word.clone().into())),
+            ParamKind::Choice(choices) => match choices.iter().find(|choice| choice.eq_ignore_ascii_case(word)) {
                 Some(choice) => Ok(Value::Text((*choice).into())),
                 None => Err(format!("argument(s) must be one of the following: {}", choices.join(", "))),
             },
-            Kind::Custom(_) => unreachable!("handled above"),
+            ParamKind::Custom(_) => unreachable!("handled above"),
         }
     }
 }
@@ -380,9 +380,9 @@ impl Value {
         match (self, param.kind) {
             (Value::Bool(true), _) => "yes".into(),
             (Value::Bool(false), _) => "no".into(),
-            (Value::Int(n), Kind::Octal(..)) => format!("{n:o}"),
+            (Value::Int(n), ParamKind::Octal(..)) => format!("{n:o}"),
             (Value::Unsigned(n) | Value::Share { bytes: n, .. }, _) => n.to_string(),
-            (Value::Int(n), Kind::MemoryOrPercent(..)) if *n < 0 => format!("{}%", -n),
+            (Value::Int(n), ParamKind::MemoryOrPercent(..)) if *n < 0 => format!("{}%", -n),
             (Value::Int(n), _) => n.to_string(),
             (Value::Text(text), _) => text.to_string(),
         }

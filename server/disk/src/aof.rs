@@ -32,14 +32,14 @@ pub use rewrite::RewriteStatus;
 pub use seal::Seal;
 
 use crate::saves::SaveState;
-use crate::snapshot::Snapshots;
+use crate::snapshot::SnapshotService;
 use config::{Config, Settings};
 use os::clock;
 use parking_lot::{Condvar, Mutex};
 use persistence::aof::AofNames;
 use persistence::storage::{self, Storage};
 use rewrite_state::{RewritePhase, RewriteState};
-use session::{Gate, Mailboxes, Shared};
+use session::{Gate, Mailboxes, SharedHandles};
 use stats::Stats;
 use std::io;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ pub struct Aof {
     gate: Arc<Gate>,
     mailboxes: Arc<Mailboxes>,
     saves: Arc<SaveState>,
-    snapshots: Arc<Snapshots>,
+    snapshots: Arc<SnapshotService>,
     replies: ReplyGate,
     core: ComponentMutex<Option<OpenAof>>,
     /// Held during an fsync. The `aof-sync` thread syncs without holding `core`; any other thread that syncs holds both
@@ -107,15 +107,15 @@ pub fn aof_names(settings: &Settings) -> AofNames {
 /// Removes a temporary file of a rewrite, if it exists.
 fn remove_temporary(settings: &Settings, name: fn(&AofNames) -> String) {
     let names = aof_names(settings);
-    let _ = storage::Disk::new(".").remove(&names.path(&name(&names)));
+    let _ = storage::DiskStorage::new(".").remove(&names.path(&name(&names)));
 }
 
 impl Aof {
     pub(crate) fn new(
-        shared: &Shared,
+        shared: &SharedHandles,
         data: Arc<Dataset>,
         saves: Arc<SaveState>,
-        snapshots: Arc<Snapshots>,
+        snapshots: Arc<SnapshotService>,
     ) -> Aof {
         Aof {
             data,

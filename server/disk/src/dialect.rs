@@ -9,8 +9,8 @@ use config::{Identity, Settings};
 use keyspace::{Keyspace, ValueRef};
 use os::{clock, log};
 use parking_lot::Mutex;
-use persistence::rdb::{Backlens, depends_on_reader};
-use persistence::{Dialect, Features, Fork};
+use persistence::rdb::{BacklenEncoding, depends_on_reader};
+use persistence::{Dialect, FeatureSummary, ServerFamily};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -59,10 +59,10 @@ impl DirDialect {
 
     /// Returns the fork (Redis or Valkey) whose RDB types to use when the types shared by both cannot represent a
     /// value.
-    pub fn fork(&self, settings: &Settings) -> Fork {
+    pub fn fork(&self, settings: &Settings) -> ServerFamily {
         self.get(settings).fork().unwrap_or(match settings.identity {
-            Identity::Redis => Fork::Redis,
-            Identity::Valkey => Fork::Valkey,
+            Identity::Redis => ServerFamily::Redis,
+            Identity::Valkey => ServerFamily::Valkey,
         })
     }
 
@@ -70,7 +70,7 @@ impl DirDialect {
     /// one rather than omit anything.
     pub(crate) fn for_file(&self, settings: &Settings, keyspace: &Keyspace) -> Dialect {
         let own = self.get(settings);
-        let dialect = own.or_newer(Features::of_dataset(keyspace), self.fork(settings));
+        let dialect = own.or_newer(FeatureSummary::of_dataset(keyspace), self.fork(settings));
         let newer = Some(dialect).filter(|&dialect| dialect != own);
         let is_news = std::mem::replace(&mut *self.exceeded_by.lock(), newer) != newer;
         if is_news && let Some(unfit) = own.first_unfit_key(keyspace) {
@@ -87,10 +87,10 @@ impl DirDialect {
 
 /// Warns, at most once per minute, if a stream is written with listpack back-lengths that crash newer Redis and Valkey
 /// versions. Balas writes the encoding that those versions expect only when it knows that the reader needs it.
-pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: Backlens) {
+pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: BacklenEncoding) {
     const INTERVAL_MS: i64 = 60_000;
     static WARNED_AT_MS: Mutex<Option<i64>> = Mutex::new(None);
-    if backlens == Backlens::Short || !depends_on_reader(value) {
+    if backlens == BacklenEncoding::Short || !depends_on_reader(value) {
         return;
     }
     let mut warned_at_ms = WARNED_AT_MS.lock();

@@ -7,7 +7,7 @@
 //! - [`Disk::snapshots`] takes snapshots without forking, in a given [`SnapshotFormat`].
 //! - [`Disk::saves`] holds the results of recent saves.
 //!
-//! [`DatasetLoader`] loads RDB files, and [`SlotSnapshots`] serializes single slots for a migration.
+//! [`DatasetLoader`] loads RDB files, and [`SlotSnapshotter`] serializes single slots for a migration.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod write_back;
@@ -22,11 +22,11 @@ pub use aof::{Aof, RewriteStatus, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
 pub use old_files::{
-    BACKUP_MARK, FileRetention, Preserved, RestoreMarker, marked_old_files, require_data_files, take_marker,
+    BACKUP_MARK, FileRetention, OldFileTotals, RestoreMarker, marked_old_files, require_data_files, take_marker,
 };
 pub use saves::has_data;
 pub use snapshot::{
-    DatasetLoader, Encoding, RdbMetadata, Recipient, SlotSnapshots, SnapshotFormat, SnapshotPurpose,
+    DatasetLoader, Encoding, RdbMetadata, Recipient, SlotSnapshotter, SnapshotFormat, SnapshotPurpose,
     StagedDataset,
 };
 
@@ -34,8 +34,8 @@ use config::Config;
 use dialect::DirDialect;
 use error::EntryError;
 use persistence::rdb::LoadedEntry;
-use scripting::Scripts;
-use session::{Shared, reader};
+use scripting::ScriptingState;
+use session::{SharedHandles, reader};
 use std::sync::{Arc, OnceLock};
 use store::Dataset;
 
@@ -43,9 +43,9 @@ use store::Dataset;
 pub struct Disk {
     data: Arc<Dataset>,
     config: Arc<Config>,
-    scripts: Arc<Scripts>,
+    scripts: Arc<ScriptingState>,
     aof: aof::Aof,
-    snapshots: Arc<snapshot::Snapshots>,
+    snapshots: Arc<snapshot::SnapshotService>,
     saves: Arc<saves::SaveState>,
     old_files: old_files::OldFiles,
     /// A filter for the keys loaded from RDB files. Set only by `check-config`.
@@ -56,15 +56,15 @@ pub struct Disk {
 pub type KeyFilter = Box<dyn Fn(LoadedEntry) -> Option<LoadedEntry> + Send + Sync>;
 
 impl Disk {
-    reader!(scripts: &Arc<Scripts>);
+    reader!(scripts: &Arc<ScriptingState>);
     reader!(aof: &Aof);
-    reader!(snapshots: &Arc<snapshot::Snapshots>);
+    reader!(snapshots: &Arc<snapshot::SnapshotService>);
     reader!(saves: &saves::SaveState);
 
-    pub fn new(shared: &Shared, data: Arc<Dataset>, scripts: Arc<Scripts>, now_ms: i64) -> Disk {
+    pub fn new(shared: &SharedHandles, data: Arc<Dataset>, scripts: Arc<ScriptingState>, now_ms: i64) -> Disk {
         let saves = Arc::new(saves::SaveState::new(now_ms));
         let snapshots =
-            Arc::new(snapshot::Snapshots::new(shared, data.clone(), scripts.clone(), saves.clone()));
+            Arc::new(snapshot::SnapshotService::new(shared, data.clone(), scripts.clone(), saves.clone()));
         let aof = aof::Aof::new(shared, data.clone(), saves.clone(), snapshots.clone());
         Disk {
             data,

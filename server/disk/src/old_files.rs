@@ -55,7 +55,7 @@ impl OldFileSet {
 
 /// The number and total size of the preserved sets, for INFO.
 #[derive(Clone, Copy, Default)]
-pub struct Preserved {
+pub struct OldFileTotals {
     pub sets: u64,
     pub unique_sets: u64,
     pub bytes: u64,
@@ -65,13 +65,13 @@ pub struct Preserved {
 pub(crate) struct OldFiles {
     /// Held while sets are created, renamed or deleted, because a new set takes the name of the previous one.
     changing: Mutex<()>,
-    totals: Mutex<Preserved>,
+    totals: Mutex<OldFileTotals>,
 }
 
 impl Disk {
     /// Returns the cached totals without accessing the disk. They are refreshed by [`Disk::expire_old_files`] and
     /// whenever the sets change.
-    pub fn preserved(&self) -> Preserved {
+    pub fn preserved(&self) -> OldFileTotals {
         *self.old_files.totals.lock()
     }
 
@@ -81,7 +81,7 @@ impl Disk {
         let _changing = self.old_files.changing.lock();
         let result = change(&settings);
         let sets = old_sets(&settings);
-        let totals = Preserved {
+        let totals = OldFileTotals {
             sets: sets.len() as u64,
             unique_sets: sets.iter().filter(|set| set.retention == FileRetention::Unique).count() as u64,
             bytes: sets.iter().flat_map(OldFileSet::metadata).map(|file| file.len()).sum(),

@@ -1,4 +1,4 @@
-//! Snapshots of the dataset, for BGSAVE, full syncs and AOF rewrites. All of them use [`Snapshots::take`]. The
+//! Snapshots of the dataset, for BGSAVE, full syncs and AOF rewrites. All of them use [`SnapshotService::take`]. The
 //! `snapshot` thread runs them one at a time.
 //!
 //! A snapshot begins with *exclusive access*, during which no command runs. That moment determines its replication
@@ -25,7 +25,7 @@ mod writer;
 pub use format::{Encoding, Recipient, SnapshotFormat, SnapshotPurpose};
 pub use load::{DatasetLoader, RdbMetadata, StagedDataset};
 pub(crate) use progress::Progress;
-pub use slots::SlotSnapshots;
+pub use slots::SlotSnapshotter;
 
 use crate::Disk;
 use crate::saves::SaveState;
@@ -39,8 +39,8 @@ use pace::delay_keys;
 use parking_lot::Mutex;
 use persistence::index_catalog::{Catalog, GRAPH_FIELD};
 use persistence::rdb::{Dialect, SaveMetadata};
-use scripting::{LibrarySet, Scripts};
-use session::{Exclusive, Gate, Mailboxes, Shared};
+use scripting::{LibrarySet, ScriptingState};
+use session::{Exclusive, Gate, Mailboxes, SharedHandles};
 use stats::Stats;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -54,13 +54,13 @@ use writer::SnapshotWriter;
 type Job = Box<dyn FnOnce(&Disk) + Send>;
 
 /// Queues jobs for the `snapshot` thread and tracks their progress.
-pub struct Snapshots {
+pub struct SnapshotService {
     data: Arc<Dataset>,
     config: Arc<Config>,
     stats: Arc<Stats>,
     gate: Arc<Gate>,
     mailboxes: Arc<Mailboxes>,
-    scripts: Arc<Scripts>,
+    scripts: Arc<ScriptingState>,
     saves: Arc<SaveState>,
     queue: Mutex<Option<mpsc::Sender<Job>>>,
     /// Set when the running BGSAVE is no longer needed and must not replace the RDB file.
@@ -80,14 +80,14 @@ pub struct Snapshots {
     pub progress: Arc<Progress>,
 }
 
-impl Snapshots {
+impl SnapshotService {
     pub(crate) fn new(
-        shared: &Shared,
+        shared: &SharedHandles,
         data: Arc<Dataset>,
-        scripts: Arc<Scripts>,
+        scripts: Arc<ScriptingState>,
         saves: Arc<SaveState>,
-    ) -> Snapshots {
-        Snapshots {
+    ) -> SnapshotService {
+        SnapshotService {
             data,
             config: shared.config.clone(),
             stats: shared.stats.clone(),
@@ -122,7 +122,7 @@ impl Snapshots {
         !self.running.lock().is_empty()
     }
 
-    /// Whether snapshots are running, and all of them have been aborted by [`Snapshots::give_up`].
+    /// Whether snapshots are running, and all of them have been aborted by [`SnapshotService::give_up`].
     pub fn is_given_up(&self) -> bool {
         let running = self.running.lock();
         !running.is_empty() && running.iter().all(|(_, collector)| collector.is_closed())
@@ -227,7 +227,7 @@ enum TraversalMode<'w> {
     Alone,
 }
 
-impl Snapshots {
+impl SnapshotService {
     /// Takes a snapshot of the dataset and writes it:
     ///
     /// 1. Calls `begin` with exclusive access. The snapshot captures the dataset at this point.
@@ -272,7 +272,7 @@ impl Snapshots {
         result
     }
 
-    /// Like [`Snapshots::take`], but runs in the foreground, while no command can change the dataset.
+    /// Like [`SnapshotService::take`], but runs in the foreground, while no command can change the dataset.
     fn take_alone(&self, sole: &SoleAccess<'_>, format: &SnapshotFormat, out: impl Write) -> io::Result<()> {
         self.is_writing_alone.store(true, Ordering::Relaxed);
         // Use a separate `Progress`, because INFO may be reporting on a background snapshot.

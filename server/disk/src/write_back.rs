@@ -16,20 +16,20 @@ pub(crate) fn drop_cache(file: &File, mut between_steps: impl FnMut()) {
     }
 }
 
-pub(crate) struct WriteBack<F> {
+pub(crate) struct WriteBackFile<F> {
     pub(crate) file: F,
     is_on: bool,
     written_bytes: i64,
     sent_bytes: i64,
 }
 
-impl<F> WriteBack<F> {
-    pub(crate) fn new(file: F, is_on: bool) -> WriteBack<F> {
-        WriteBack { file, is_on, written_bytes: 0, sent_bytes: 0 }
+impl<F> WriteBackFile<F> {
+    pub(crate) fn new(file: F, is_on: bool) -> WriteBackFile<F> {
+        WriteBackFile { file, is_on, written_bytes: 0, sent_bytes: 0 }
     }
 }
 
-impl<F: Write + AsFd> Write for WriteBack<F> {
+impl<F: Write + AsFd> Write for WriteBackFile<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let len = self.file.write(bytes)?;
         self.written_bytes += len as i64;

@@ -1,11 +1,11 @@
 //! Runs FT.AGGREGATE and the searches of FT.HYBRID.
 
-use crate::question::{KeyScope, Query, SearchTarget, ShardRequest, pattern_options};
+use crate::shard_request::{KeyScope, Query, SearchTarget, ShardRequest, pattern_options};
 use crate::{Result, SearchError, SearchService};
 use config::Settings;
 use os::random;
 use search::{
-    Aggregation, Args, Definition, Hits, HybridSearch, NodeOptions, RoundPlan, Rows, Source, Table,
+    Aggregation, Args, Definition, Hits, HybridSearch, NodeOptions, RoundPlan, RowQueue, SourceValue, ResultTable,
 };
 use std::cell::Cell;
 use store::IndexAccess;
@@ -13,7 +13,7 @@ use store::IndexAccess;
 impl ShardRequest for Aggregation {
     const NAME: &str = "AGGREGATE";
     const HAS_DIALECT: bool = true;
-    type Part = Rows;
+    type Part = RowQueue;
 
     fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Aggregation, search::Error> {
         Aggregation::parse(definition, args)
@@ -38,11 +38,11 @@ impl ShardRequest for Aggregation {
         query: &Query<Self>,
         scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
-    ) -> Result<Rows> {
+    ) -> Result<RowQueue> {
         let live = &query.index;
         let written = query.index.journal().follow();
         let lacks_keys = Cell::new(false);
-        let read_key = |key: &[u8], read: &mut dyn FnMut(Source<'_>, bool)| {
+        let read_key = |key: &[u8], read: &mut dyn FnMut(SourceValue<'_>, bool)| {
             let has_changed = || written.may_contain(key) || access.has_skipped(live, key);
             if searches.read_key(query, key, access, |source| read(source, has_changed()))?.is_none() {
                 lacks_keys.set(true);
@@ -64,17 +64,17 @@ impl ShardRequest for Aggregation {
         NodeOptions { reads_integers: true, ..NodeOptions::default() }.to_args()
     }
 
-    fn encode(&self, rows: &Rows) -> Vec<u8> {
+    fn encode(&self, rows: &RowQueue) -> Vec<u8> {
         self.encode(rows)
     }
 
-    fn decode(&self, bytes: &[u8]) -> Option<Rows> {
-        Rows::decode(bytes)
+    fn decode(&self, bytes: &[u8]) -> Option<RowQueue> {
+        RowQueue::decode(bytes)
     }
 }
 
 impl SearchService {
-    pub fn aggregate(&self, query: &Query<Aggregation>, place: SearchTarget) -> Result<Table> {
+    pub fn aggregate(&self, query: &Query<Aggregation>, place: SearchTarget) -> Result<ResultTable> {
         if let Some(rounds) = query.request.rounds {
             match self.aggregate_in(rounds, query, place) {
                 Ok(Some(table)) => return Ok(table),
@@ -92,7 +92,7 @@ impl SearchService {
         rounds: RoundPlan,
         query: &Query<Aggregation>,
         place: SearchTarget,
-    ) -> Result<Option<Table>> {
+    ) -> Result<Option<ResultTable>> {
         let is_timed_out = &|| query.deadline.has_passed();
         let selected = self.aggregate(&query.other(rounds.select_args(&query.args))?, place)?;
         let references = selected.clone().take_keys(usize::MAX, is_timed_out)?;
@@ -106,7 +106,7 @@ impl SearchService {
         Ok([self.search(&query.other(text)?, place)?, self.search(&query.other(vector)?, place)?])
     }
 
-    pub fn hybrid(&self, query: &Query<HybridSearch>, place: SearchTarget) -> Result<Table> {
+    pub fn hybrid(&self, query: &Query<HybridSearch>, place: SearchTarget) -> Result<ResultTable> {
         let args = query.request.fuse(&self.search_both(query, place)?, &|| query.deadline.has_passed())?;
         self.aggregate(&query.other(args)?, place)
     }

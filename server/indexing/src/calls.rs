@@ -4,7 +4,7 @@ use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use os::{Socket, log};
-use peers::{Peer, Route, TimeoutPolicy};
+use peers::{PeerConnection, ConnectOptions, TimeoutPolicy};
 use protocol::{Slot, Value};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const IDLE_MAX_MS: i64 = 30_000;
 
 /// The node that a call goes to.
-struct Callee<'p> {
+struct RemoteNode<'p> {
     searches: &'p SearchService,
     id: NodeId,
     host: String,
@@ -27,7 +27,7 @@ struct Callee<'p> {
 
 /// A command that has been sent, and whose reply has not been read.
 pub(crate) struct PendingCall<'p> {
-    callee: Callee<'p>,
+    callee: RemoteNode<'p>,
     /// The node's address, as `host:port`.
     name: String,
     socket: io::Result<Socket>,
@@ -46,7 +46,7 @@ impl SearchService {
         let host = node.address.ip.as_str().to_owned();
         let port = node.address.client_port(self.config.settings_shared().tls.replication);
         let name = format!("{host}:{port}");
-        let callee = Callee { searches: self, id: node.id, host, port, routing: self.routing(), deadline };
+        let callee = RemoteNode { searches: self, id: node.id, host, port, routing: self.routing(), deadline };
         let reused = self.idle.take(&name);
         let repeatable = reused.is_some().then(|| command.to_vec());
         PendingCall { socket: callee.send(reused, command), callee, name, repeatable }
@@ -57,7 +57,7 @@ impl SearchService {
     }
 }
 
-impl TimeoutPolicy for Callee<'_> {
+impl TimeoutPolicy for RemoteNode<'_> {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         if self.deadline.has_passed() || silence >= peers::TICK && self.is_lost() {
             return Ok(Duration::ZERO);
@@ -66,11 +66,11 @@ impl TimeoutPolicy for Callee<'_> {
     }
 }
 
-impl Callee<'_> {
-    fn open(&self) -> io::Result<Peer<'_>> {
+impl RemoteNode<'_> {
+    fn open(&self) -> io::Result<PeerConnection<'_>> {
         let settings = self.searches.config.settings_shared();
-        let route = Route { timeout: CONNECT_TIMEOUT, ..Route::to_node(&self.host, self.port, &settings) };
-        let mut peer = Peer::new(route.connect(&settings, &self.searches.tls, self)?, self);
+        let route = ConnectOptions { timeout: CONNECT_TIMEOUT, ..ConnectOptions::to_node(&self.host, self.port, &settings) };
+        let mut peer = PeerConnection::new(route.connect(&settings, &self.searches.tls, self)?, self);
         let refusal = peer.log_in(&settings)?;
         refusal.map_or(Ok(peer), |_| {
             Err(io::Error::new(ErrorKind::PermissionDenied, "it does not accept masteruser and masterauth"))
@@ -78,12 +78,12 @@ impl Callee<'_> {
     }
 
     fn send(&self, reused: Option<Socket>, command: &[u8]) -> io::Result<Socket> {
-        let mut peer = reused.map_or_else(|| self.open(), |socket| Ok(Peer::new(socket, self)))?;
+        let mut peer = reused.map_or_else(|| self.open(), |socket| Ok(PeerConnection::new(socket, self)))?;
         peer.send(command).map(|()| peer.into_parts().0)
     }
 
     fn receive(&self, socket: Socket) -> io::Result<(Socket, Value)> {
-        let mut peer = Peer::new(socket, self);
+        let mut peer = PeerConnection::new(socket, self);
         peer.value().map(|value| (peer.into_parts().0, value))
     }
 

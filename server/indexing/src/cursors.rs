@@ -1,13 +1,13 @@
 //! Cursors for reading results page by page. A cursor exists only on the node that opened it.
 
 use crate::memory_limit::MemoryLimit;
-use crate::question::{Query, SearchTarget};
+use crate::shard_request::{Query, SearchTarget};
 use crate::{Result, SearchError, SearchService};
 use os::work_memory::{MemoryCharge, QUEUED};
 use os::{clock, random};
 use parking_lot::Mutex;
 use protocol::ArgVec;
-use search::{Aggregation, CursorOptions, RoundPlan, Table};
+use search::{Aggregation, CursorOptions, RoundPlan, ResultTable};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::LiveIndex;
@@ -18,7 +18,7 @@ const KEYS_MIN: usize = 32;
 /// The largest cursor ID, chosen because some clients store the ID in a signed 32-bit integer.
 const ID_MAX: u64 = i32::MAX as u64;
 
-pub(crate) type Cursors = Mutex<BTreeMap<u64, Cursor>>;
+pub(crate) type CursorTable = Mutex<BTreeMap<u64, Cursor>>;
 
 /// The user that a cursor belongs to.
 #[derive(Clone)]
@@ -35,7 +35,7 @@ pub struct Cursor {
     user: CursorOwner,
     /// The key patterns that the user could read when the cursor was opened.
     patterns: Option<Vec<Box<[u8]>>>,
-    rows: Table,
+    rows: ResultTable,
     unread: Option<PendingDocuments>,
     count: usize,
     max_idle_ms: u64,
@@ -47,9 +47,9 @@ pub struct Cursor {
 /// The matching documents whose rows have not been loaded yet.
 struct PendingDocuments {
     /// Document references, or plain keys if `rounds` is `None`.
-    documents: Table,
+    documents: ResultTable,
     /// The batch being loaded. It is kept until the load succeeds, so that it can be retried.
-    next: Table,
+    next: ResultTable,
     rounds: Option<RoundPlan>,
     /// The arguments of the whole aggregation.
     args: ArgVec,
@@ -74,7 +74,7 @@ impl PendingDocuments {
         count: usize,
         is_opening: bool,
         place: SearchTarget,
-    ) -> Result<Table> {
+    ) -> Result<ResultTable> {
         let is_timed_out = &|| query.deadline.has_passed();
         self.documents.fill(&mut self.next, count.max(self.batch), is_timed_out)?;
         let documents = self.next.clone().take_keys(usize::MAX, is_timed_out)?;
@@ -102,7 +102,7 @@ impl PendingDocuments {
 }
 
 impl Cursor {
-    pub fn new<Q>(query: &Query<Q>, user: &CursorOwner, options: CursorOptions, rows: Table) -> Cursor {
+    pub fn new<Q>(query: &Query<Q>, user: &CursorOwner, options: CursorOptions, rows: ResultTable) -> Cursor {
         Cursor {
             id: 0,
             index: query.index.definition.name().to_vec(),
@@ -151,7 +151,7 @@ impl SearchService {
             let cursor = Cursor::new(query, user, options, documents.start_page());
             let unread = PendingDocuments {
                 documents,
-                next: Table::default(),
+                next: ResultTable::default(),
                 rounds,
                 args: query.args.clone(),
                 batch: KEYS_MIN,
@@ -177,7 +177,7 @@ impl SearchService {
         query: &Query<Q>,
         count: Option<usize>,
         place: SearchTarget,
-    ) -> Result<(Table, u64)> {
+    ) -> Result<(ResultTable, u64)> {
         let count = count.unwrap_or(cursor.count);
         let is_timed_out = &|| query.deadline.has_passed();
         let mut page = cursor.rows.start_page();

@@ -5,7 +5,7 @@
 //! content.
 
 use crate::local::MAX_RETRIES;
-use crate::question::{Query, SearchTarget};
+use crate::shard_request::{Query, SearchTarget};
 use crate::{Result, SearchError, SearchService, patterns};
 use search::{Hit, Hits};
 

@@ -19,12 +19,12 @@ mod deadline;
 mod pool;
 mod patterns;
 mod cpu;
-mod question;
+mod shard_request;
 mod local;
-mod claim;
+mod coverage;
 mod messages;
 mod calls;
-mod spread;
+mod catalog_sync;
 mod order;
 mod turns;
 mod purge;
@@ -41,9 +41,9 @@ pub use deadline::Deadline;
 pub use error::SearchError;
 pub use memory_limit::MemoryLimit;
 pub use messages::write_info;
-pub use profile::Profile;
+pub use profile::ProfileRequest;
 pub use purge::is_quick_to_purge;
-pub use question::{KeyScope, Query, SearchTarget, ShardRequest, pattern_options};
+pub use shard_request::{KeyScope, Query, SearchTarget, ShardRequest, pattern_options};
 
 use cluster::Cluster;
 use config::Config;
@@ -51,7 +51,7 @@ use os::{Socket, Tls, clock, data_clock};
 use peers::IdleConnections;
 use pool::Pool;
 use protocol::{Reply, Resp};
-use session::{ConnRequest, Gate, Mail, Mailboxes, Session, Shared, Ticket};
+use session::{ConnRequest, Gate, Mail, Mailboxes, Session, SharedHandles, CommitTicket};
 use stats::Stats;
 use std::collections::BTreeSet;
 use std::io;
@@ -85,9 +85,9 @@ pub struct SearchService {
     helping: Pool,
     tls: Arc<Tls>,
     idle: IdleConnections<Socket>,
-    claims: claim::CoverageCache,
-    cursors: cursors::Cursors,
-    sent: spread::SentChecksums,
+    claims: coverage::CoverageCache,
+    cursors: cursors::CursorTable,
+    sent: catalog_sync::SentChecksums,
     turns: turns::ChangeCoordinator,
     started: Once,
 }
@@ -101,7 +101,7 @@ pub enum JobKind {
 
 impl SearchService {
     pub fn new(
-        shared: &Shared,
+        shared: &SharedHandles,
         data: Arc<Dataset>,
         tls: Arc<Tls>,
         cluster: Option<Arc<Cluster>>,
@@ -215,7 +215,7 @@ impl SearchService {
     }
 
     /// Runs `job` on a pool thread to produce the client's reply. The client must block with
-    /// [`Wait::Search`](session::Wait::Search).
+    /// [`WaitCondition::Search`](session::WaitCondition::Search).
     pub fn submit(
         self: &Arc<Self>,
         reach: JobKind,
@@ -239,13 +239,13 @@ impl SearchService {
             let data = &searches.data;
             let mut reply = Vec::new();
             let ticket = match job(&searches, &mut reply) {
-                Ok(()) => Ticket { confirms_write: writes, ..data.commits().ticket_for_all(data.log()) },
+                Ok(()) => CommitTicket { confirms_write: writes, ..data.commits().ticket_for_all(data.log()) },
                 Err(error) => {
                     let error = error.into();
                     reply.clear();
                     Reply::new(&mut reply, Resp::V2).error(&error);
                     searches.stats.count_error(error.code());
-                    Ticket::default()
+                    CommitTicket::default()
                 }
             };
             let write_offset = (writes && data.log().is_active()).then(|| data.log().end());

@@ -1,16 +1,16 @@
 //! Searches this node's keys.
 
-use crate::question::{KeyScope, Query, ShardRequest, pattern_options};
+use crate::shard_request::{KeyScope, Query, ShardRequest, pattern_options};
 use crate::{Deadline, JobKind, Result, SearchError, SearchService, patterns};
 use config::Settings;
 use os::data_clock;
 use protocol::Slot;
 use search::{
-    Args, Definition, Document, Hit, Hits, Index, NodeOptions, Request, Source, Stats, Visibility, limits,
+    Args, Definition, Document, Hit, Hits, Index, NodeOptions, Request, SourceValue, Stats, VisibilityFilter, limits,
 };
 use session::Session;
 use std::sync::Arc;
-use store::{IndexAccess, LiveIndex, RequiredFields, WrittenKeys, with_source};
+use store::{IndexAccess, LiveIndex, RequiredFields, JournalReader, with_source};
 
 /// The maximum number of retries when a hit stops matching before its content is read.
 pub(crate) const MAX_RETRIES: usize = 2;
@@ -120,7 +120,7 @@ impl SearchService {
         query: &Query<Q>,
         key: &[u8],
         access: IndexAccess,
-        mut read: impl FnMut(Source<'_>) -> T,
+        mut read: impl FnMut(SourceValue<'_>) -> T,
     ) -> std::result::Result<Option<T>, search::Error> {
         loop {
             let attempt = self.data.beside_commands(access, || {
@@ -186,7 +186,7 @@ impl SearchService {
     }
 
     /// Applies an index's pending changes on a pool thread. The client must block with
-    /// [`Wait::Backlog`](session::Wait::Backlog).
+    /// [`WaitCondition::Backlog`](session::WaitCondition::Backlog).
     pub fn clear_backlog(self: &Arc<Self>, index: Arc<LiveIndex>, session: &mut Session) -> Result<()> {
         let deadline = Deadline::of_client(session, 0);
         self.submit(JobKind::ThisNode, Some(&index.clone()), session, move |searches, _| {
@@ -207,7 +207,7 @@ impl SearchService {
         query: &Query<Q>,
         scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
-        read: impl FnOnce(&Index, Visibility<'_>, &dyn Fn() -> bool) -> std::result::Result<T, search::Error>,
+        read: impl FnOnce(&Index, VisibilityFilter<'_>, &dyn Fn() -> bool) -> std::result::Result<T, search::Error>,
     ) -> Result<T> {
         let matcher = query.patterns.as_deref().map(patterns::matcher);
         let is_visible = |key: &[u8]| {
@@ -219,7 +219,7 @@ impl SearchService {
         self.catch_up_for(query, scope, access)?;
         let search = |index: &Index| {
             let is_filtered = matcher.is_some() || scope.is_some_and(|scope| !scope.covers(index));
-            let is_visible: Visibility<'_> = is_filtered.then_some(&is_visible);
+            let is_visible: VisibilityFilter<'_> = is_filtered.then_some(&is_visible);
             let holds_too_much = || self.data.is_too_much_garbage(query.index.kept_bytes(index));
             read(index, is_visible, &|| query.deadline.has_passed() || holds_too_much())
         };
@@ -235,7 +235,7 @@ impl SearchService {
         &self,
         query: &Query,
         hits: &mut [Hit],
-        (snapshot, written): (&Index, &WrittenKeys<'_>),
+        (snapshot, written): (&Index, &JournalReader<'_>),
         access: IndexAccess,
         is_timed_out: &dyn Fn() -> bool,
     ) -> std::result::Result<Vec<bool>, search::Error> {
@@ -248,7 +248,7 @@ impl SearchService {
                 for hit in hits[matches.len()..].iter_mut().take(STEP_HITS) {
                     let Some(slot) = self.data.lock_indexed(Slot::of(hit.key())) else { break };
                     let entry = slot.get(hit.key());
-                    let read = |source: Source<'_>| {
+                    let read = |source: SourceValue<'_>| {
                         query.request.load(hit, source, &|| query.deadline.has_passed());
                         if written.may_contain(hit.key()) || access.has_skipped(&query.index, hit.key()) {
                             changed.push((matches.len(), Document::extract(definition, source)));

@@ -2,7 +2,7 @@
 
 use crate::{Result, SearchError};
 use config::Settings;
-use config::container::{Container, system_memory_bytes};
+use config::container::{ProcessCgroups, system_memory_bytes};
 use os::memory;
 use os::work_memory::SEARCHES;
 use std::cell::Cell;
@@ -31,7 +31,7 @@ pub struct MemoryLimit {
 impl MemoryLimit {
     /// Computes the limits for one search. `reply_bytes` is the maximum reply size allowed for the client.
     pub fn new(settings: &Settings, reply_bytes: usize) -> MemoryLimit {
-        let usable_bytes = Container::own().last_limit_bytes().unwrap_or_else(system_memory_bytes);
+        let usable_bytes = ProcessCgroups::own().last_limit_bytes().unwrap_or_else(system_memory_bytes);
         let limits = [usable_bytes / DEFAULT_DIVISOR, settings.maxmemory_bytes];
         let all_bytes = match settings.search_max_memory_bytes {
             0 => limits.into_iter().filter(|&bytes| bytes > 0).min().unwrap_or(u64::MAX).max(MIN_BYTES),

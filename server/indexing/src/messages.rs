@@ -16,7 +16,7 @@
 //! spent on the response, which older releases neither send nor read.
 
 use crate::cpu;
-use crate::question::{KeySet, Query, ShardRequest};
+use crate::shard_request::{KeySet, Query, ShardRequest};
 use cluster_bus::{NodeId, SlotSet};
 use peers::command;
 use protocol::{Reply, Resp, Slot, Value};

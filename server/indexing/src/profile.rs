@@ -1,6 +1,6 @@
 //! FT.PROFILE. After the command has run, each shard runs the query again to collect plan statistics.
 
-use crate::question::{KeyScope, Query, SearchTarget, ShardRequest};
+use crate::shard_request::{KeyScope, Query, SearchTarget, ShardRequest};
 use crate::{Result, SearchService};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};
@@ -10,7 +10,7 @@ use store::IndexAccess;
 
 /// A profiling request to a shard. Its arguments are the RESP version, then the name and arguments of the request to
 /// profile.
-pub struct Profile {
+pub struct ProfileRequest {
     request: Request,
     resp: Resp,
     parsing: Duration,
@@ -21,12 +21,12 @@ fn write_time(name: &str, time: Duration, reply: &mut Reply<'_>) {
     reply.double_text((time.as_micros() as f64 / 1e3).to_string().as_bytes());
 }
 
-impl ShardRequest for Profile {
+impl ShardRequest for ProfileRequest {
     const NAME: &str = "PROFILE";
     /// The shard's RESP-encoded entry in the reply's `Shards` array.
     type Part = Vec<u8>;
 
-    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Profile, search::Error> {
+    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<ProfileRequest, search::Error> {
         let [resp, name, args @ ..] = args else { return Err(search::Error::MissingArgument("PROFILE")) };
         let resp = if resp == b"3" { Resp::V3 } else { Resp::V2 };
         let start = clock::monotonic();
@@ -35,7 +35,7 @@ impl ShardRequest for Profile {
         } else {
             Request::parse(definition, args)?
         };
-        Ok(Profile { request, resp, parsing: clock::monotonic() - start })
+        Ok(ProfileRequest { request, resp, parsing: clock::monotonic() - start })
     }
 
     fn answer(
@@ -44,7 +44,7 @@ impl ShardRequest for Profile {
         scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
     ) -> Result<Vec<u8>> {
-        let Profile { ref request, resp, parsing } = query.request;
+        let ProfileRequest { ref request, resp, parsing } = query.request;
         let mut steps = Vec::new();
         let mut times = Vec::new();
         let mut out = Vec::new();
@@ -99,7 +99,7 @@ impl SearchService {
         let mut shards = Vec::new();
         for args in questions {
             let args = [version.as_bytes(), Q::NAME.as_bytes()].into_iter().chain(args.as_argv().iter());
-            shards.extend(self.ask(&query.other::<Profile>(args.collect())?, place)?);
+            shards.extend(self.ask(&query.other::<ProfileRequest>(args.collect())?, place)?);
         }
         let reply = &mut Reply::new(out, resp);
         if resp == Resp::V3 {

@@ -1,6 +1,6 @@
 //! Drops an index and deletes its keys, either for FT.DROPINDEX DD or when an idle TEMPORARY index expires.
 
-use crate::spread::TIMEOUT_MS;
+use crate::catalog_sync::TIMEOUT_MS;
 use crate::{Deadline, Result, SearchError, SearchService};
 use cluster_bus::{NodeId, RouteNode};
 use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION};

@@ -1,8 +1,8 @@
 //! Sends a search to all shards and gathers the results. Also answers the searches that other nodes send to this shard.
 
-use crate::claim::SlotCoverage;
+use crate::coverage::SlotCoverage;
 use crate::messages::{self, ShardResponse};
-use crate::question::{KeyScope, KeySet, Query, SearchTarget, ShardRequest};
+use crate::shard_request::{KeyScope, KeySet, Query, SearchTarget, ShardRequest};
 use crate::{Deadline, Result, SearchError, SearchService, cpu, with_cpu_nanos};
 use cluster_bus::{Machine, NodeId, SlotSet};
 use protocol::Value;

@@ -11,7 +11,7 @@
 //! whole catalog when one side runs such a release.
 
 use crate::order::{Action, CatalogChange, Vote, Voter};
-use crate::spread::TIMEOUT_MS;
+use crate::catalog_sync::TIMEOUT_MS;
 use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
@@ -59,7 +59,7 @@ impl ChangeCoordinator {
 }
 
 /// One attempt at a catalog change. Carries out the actions that the protocol's state machine returns.
-struct Attempt<'a> {
+struct ChangeAttempt<'a> {
     searches: &'a SearchService,
     turn: &'a mut CatalogChange,
     routing: Arc<Routing>,
@@ -89,7 +89,7 @@ impl SearchService {
             let routing = self.routing().ok_or(SearchError::ClusterDown)?;
             let before = self.data.indexes().current();
             let attempt =
-                Attempt { searches: self, turn: &mut turn, routing, before, records: Catalog::default() };
+                ChangeAttempt { searches: self, turn: &mut turn, routing, before, records: Catalog::default() };
             let result = attempt.run(|set| {
                 let (edits, made) = edit.take().expect("a turn has one edit")(set)?;
                 value = Some(made);
@@ -166,7 +166,7 @@ impl SearchService {
     }
 }
 
-impl Attempt<'_> {
+impl ChangeAttempt<'_> {
     /// Runs the attempt and returns its result, or `None` if the caller must retry.
     fn run(mut self, mut edit: impl FnMut(&IndexSet) -> Result<Vec<Edit>>) -> Option<Result<()>> {
         let mut action = self.start();

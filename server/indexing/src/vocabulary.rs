@@ -1,8 +1,8 @@
 //! The per-shard side of FT.TAGVALS and FT.SPELLCHECK.
 
-use crate::question::{KeyScope, Query, ShardRequest};
+use crate::shard_request::{KeyScope, Query, ShardRequest};
 use crate::{Result, SearchService};
-use search::{Args, Definition, SpellCheck, TagValues, TermCounts};
+use search::{Args, Definition, SpellCheckRequest, TagValsRequest, TermCounts};
 use store::IndexAccess;
 
 /// Implements [`ShardRequest`] for a type whose method `count` returns [`TermCounts`].
@@ -39,5 +39,5 @@ macro_rules! counts_terms {
     };
 }
 
-counts_terms!(TagValues, name: "TAGVALS", has_dialect: false);
-counts_terms!(SpellCheck, name: "SPELLCHECK", has_dialect: true);
+counts_terms!(TagValsRequest, name: "TAGVALS", has_dialect: false);
+counts_terms!(SpellCheckRequest, name: "SPELLCHECK", has_dialect: true);

@@ -2,9 +2,9 @@
 
 use crate::heap::objects::{Closure, FunctionData};
 use crate::heap::roots::Root;
-use crate::heap::strings::Text;
-use crate::meter::Buffer;
-use crate::value::{Function, Result, Str, Table, Value, View};
+use crate::heap::strings::StringBytes;
+use crate::meter::MeteredVec;
+use crate::value::{Function, Result, Str, Table, Value, ValueView};
 use crate::{LineHook, Lua, compiler, number};
 use std::rc::Rc;
 
@@ -64,31 +64,31 @@ impl Lua {
     }
 
     #[inline]
-    pub fn text(&self, string: Str) -> Text {
+    pub fn text(&self, string: Str) -> StringBytes {
         self.heap.strings.text(string).clone()
     }
 
     #[inline]
-    pub fn buffer(&self) -> Buffer {
-        Buffer::new(&self.meter)
+    pub fn buffer(&self) -> MeteredVec {
+        MeteredVec::new(&self.meter)
     }
 
     #[inline]
-    pub fn buffer_of<T: Copy>(&self) -> Buffer<T> {
-        Buffer::new(&self.meter)
+    pub fn buffer_of<T: Copy>(&self) -> MeteredVec<T> {
+        MeteredVec::new(&self.meter)
     }
 
     /// Converts a buffer into a Lua string.
-    pub fn finish(&mut self, buffer: Buffer) -> Result<Str> {
+    pub fn finish(&mut self, buffer: MeteredVec) -> Result<Str> {
         self.heap.strings.intern_buffer(buffer)
     }
 
     /// Appends a string or number to a buffer. Returns false for any other type.
     #[inline]
-    pub fn append(&self, buffer: &mut Buffer, value: Value) -> Result<bool> {
+    pub fn append(&self, buffer: &mut MeteredVec, value: Value) -> Result<bool> {
         match value.view() {
-            View::Str(string) => buffer.extend(self.bytes(string))?,
-            View::Number(number) => {
+            ValueView::Str(string) => buffer.extend(self.bytes(string))?,
+            ValueView::Number(number) => {
                 self.meter.spend(16);
                 buffer.extend(&number::format(number))?;
             }
@@ -313,7 +313,7 @@ impl Lua {
     }
 
     /// Pushes the bytes of a buffer as the only result of a native function, and returns 1.
-    pub fn return_buffer(&mut self, buffer: Buffer) -> Result<usize> {
+    pub fn return_buffer(&mut self, buffer: MeteredVec) -> Result<usize> {
         let string = self.finish(buffer)?;
         self.return_value(string)
     }
@@ -408,7 +408,7 @@ impl Lua {
     }
 
     #[inline]
-    pub fn check_text(&mut self, number: usize) -> Result<Text> {
+    pub fn check_text(&mut self, number: usize) -> Result<StringBytes> {
         self.check_str(number).map(|string| self.text(string))
     }
 

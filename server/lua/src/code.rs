@@ -3,7 +3,7 @@
 //! The instruction set mirrors Lua 5.1's, so that compiler limits match, as do the line numbers and names in error
 //! messages. One difference is that creating a closure takes a single instruction, however many upvalues it has.
 
-use crate::meter::{Buffer, Reservation};
+use crate::meter::{MeteredVec, Reservation};
 use crate::value::{Str, Value};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -240,20 +240,20 @@ pub(crate) struct Local {
 
 /// The register or upvalue of the enclosing function that a new closure captures.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum UpvalueSource {
     Register(u8),
     Upvalue(u8),
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Capture {
+pub(crate) struct UpvalueDesc {
     pub name: Str,
-    pub origin: Origin,
+    pub origin: UpvalueSource,
 }
 
 /// What a function does with extra arguments.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Varargs {
+pub(crate) enum VarargMode {
     Dropped,
     /// The extra arguments are available as `...`.
     Dots,
@@ -264,13 +264,13 @@ pub(crate) enum Varargs {
 
 /// A compiled function.
 pub(crate) struct Prototype {
-    pub code: Buffer<Instruction>,
+    pub code: MeteredVec<Instruction>,
     /// The line of each instruction.
-    pub lines: Buffer<u32>,
-    pub constants: Buffer<Value>,
+    pub lines: MeteredVec<u32>,
+    pub constants: MeteredVec<Value>,
     pub children: Vec<Rc<Prototype>>,
-    pub locals: Buffer<Local>,
-    pub captures: Buffer<Capture>,
+    pub locals: MeteredVec<Local>,
+    pub captures: MeteredVec<UpvalueDesc>,
     /// The name of the chunk.
     pub source: Str,
     /// The source line where the function is defined, or 0 for a chunk's main function.
@@ -279,7 +279,7 @@ pub(crate) struct Prototype {
     /// Registers below this index, other than parameters, are set to nil on entry.
     pub initialized: u8,
     pub registers: u8,
-    pub varargs: Varargs,
+    pub varargs: VarargMode,
     /// The last GC cycle that marked this function.
     pub marked_in: Cell<u64>,
     /// Counts the size of this struct against the memory limit.

@@ -33,9 +33,9 @@ mod analysis;
 pub use analysis::{Argument, CommandCall};
 pub use heap::roots::Root;
 pub use heap::string_hash::StringHash;
-pub use heap::strings::Text;
-pub use meter::Buffer;
-pub use value::{Error, Function, Result, Str, Table, Thread, Value, View};
+pub use heap::strings::StringBytes;
+pub use meter::MeteredVec;
+pub use value::{Error, Function, Result, Str, Table, Thread, Value, ValueView};
 pub use vm::calls::StackMark;
 pub use vm::inspect::{FrameInfo, FrameKind};
 

@@ -15,7 +15,7 @@ pub(crate) const BYTES_PER_STEP: usize = 16;
 /// Long operations work in chunks of this many bytes or elements, and charge their steps between chunks.
 pub(crate) const CHUNK_LEN: usize = 32 << 10;
 
-type Poll = Box<dyn FnMut(usize) -> Result<()>>;
+type PollHook = Box<dyn FnMut(usize) -> Result<()>>;
 
 pub(crate) struct Meter {
     steps_left: Cell<isize>,
@@ -25,7 +25,7 @@ pub(crate) struct Meter {
     pub threshold_bytes: Cell<usize>,
     /// While the collector is stopped, the threshold to restore when it restarts.
     suspended_threshold: Cell<Option<usize>>,
-    pub poll: RefCell<Option<Poll>>,
+    pub poll: RefCell<Option<PollHook>>,
 }
 
 impl Meter {
@@ -180,15 +180,15 @@ impl Drop for Reservation {
 }
 
 /// A vector whose memory counts against the limit of a Lua state, and which polls the host during long copies.
-pub struct Buffer<T = u8> {
+pub struct MeteredVec<T = u8> {
     items: Vec<T>,
     meter: Rc<Meter>,
 }
 
-impl<T: Copy> Buffer<T> {
+impl<T: Copy> MeteredVec<T> {
     #[inline]
-    pub(crate) fn new(meter: &Rc<Meter>) -> Buffer<T> {
-        Buffer { items: Vec::new(), meter: meter.clone() }
+    pub(crate) fn new(meter: &Rc<Meter>) -> MeteredVec<T> {
+        MeteredVec { items: Vec::new(), meter: meter.clone() }
     }
 
     /// Makes room for `count` more elements.
@@ -215,7 +215,7 @@ impl<T: Copy> Buffer<T> {
             self.meter.release(capacity * size_of::<T>());
             return Err(Error::Memory);
         }
-        let mut moved = Buffer { items, meter: self.meter.clone() };
+        let mut moved = MeteredVec { items, meter: self.meter.clone() };
         self.meter.append(&mut moved.items, &self.items)?;
         *self = moved;
         Ok(())
@@ -296,14 +296,14 @@ impl<T: Copy> Buffer<T> {
     }
 }
 
-impl<T> Drop for Buffer<T> {
+impl<T> Drop for MeteredVec<T> {
     #[inline]
     fn drop(&mut self) {
         self.meter.release(self.items.capacity() * size_of::<T>());
     }
 }
 
-impl<T> Deref for Buffer<T> {
+impl<T> Deref for MeteredVec<T> {
     type Target = [T];
 
     #[inline]
@@ -312,7 +312,7 @@ impl<T> Deref for Buffer<T> {
     }
 }
 
-impl<T> DerefMut for Buffer<T> {
+impl<T> DerefMut for MeteredVec<T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut [T] {
         &mut self.items

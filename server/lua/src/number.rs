@@ -11,21 +11,21 @@ const NUMERAL_MAX_BYTES: usize = 1 << 20;
 const PRECISION_MAX: usize = 24;
 
 /// A formatted number, stored inline.
-pub struct Digits {
+pub struct FormattedNumber {
     bytes: [u8; 32],
     len: usize,
 }
 
-impl Digits {
+impl FormattedNumber {
     #[inline]
-    fn new(text: &[u8]) -> Digits {
-        let mut digits = Digits { bytes: [0; 32], len: text.len() };
+    fn new(text: &[u8]) -> FormattedNumber {
+        let mut digits = FormattedNumber { bytes: [0; 32], len: text.len() };
         digits.bytes[..text.len()].copy_from_slice(text);
         digits
     }
 }
 
-impl Deref for Digits {
+impl Deref for FormattedNumber {
     type Target = [u8];
 
     #[inline]
@@ -36,18 +36,18 @@ impl Deref for Digits {
 
 /// Formats a number like `tostring`, which is `%.14g`.
 #[inline]
-pub fn format(number: f64) -> Digits {
+pub fn format(number: f64) -> FormattedNumber {
     general(number, 14)
 }
 
 /// Formats a number like `%.{precision}g`, with at most 24 digits.
-pub fn general(number: f64, precision: usize) -> Digits {
+pub fn general(number: f64, precision: usize) -> FormattedNumber {
     let integer = number as i64;
     if (integer as f64).to_bits() == number.to_bits() && integer != i64::MAX {
         let mut buffer = itoa::Buffer::new();
         let text = buffer.format(integer);
         if text.len() - usize::from(integer < 0) <= precision {
-            return Digits::new(text.as_bytes());
+            return FormattedNumber::new(text.as_bytes());
         }
     }
     if let Some(digits) = short_decimal(number, precision) {
@@ -58,12 +58,12 @@ pub fn general(number: f64, precision: usize) -> Digits {
         text.push(b'-');
     }
     append_float(&mut text, number.abs(), Notation::General, precision.min(PRECISION_MAX), false);
-    Digits::new(&text)
+    FormattedNumber::new(&text)
 }
 
 /// A formatting fast path for numbers with few decimal places, such as 19.99. Applies only if `number` is the double
 /// closest to such a decimal.
-fn short_decimal(number: f64, precision: usize) -> Option<Digits> {
+fn short_decimal(number: f64, precision: usize) -> Option<FormattedNumber> {
     const DECIMALS: usize = 6;
     const SCALE: f64 = 1e6;
     let scaled = (number.abs() * SCALE + 0.5) as u64;
@@ -79,7 +79,7 @@ fn short_decimal(number: f64, precision: usize) -> Option<Digits> {
     if precision > 15 || whole.len() + decimals.len() > precision || decimals.is_empty() {
         return None;
     }
-    let mut text = Digits::new(if number < 0.0 { b"-" } else { b"" });
+    let mut text = FormattedNumber::new(if number < 0.0 { b"-" } else { b"" });
     for part in
         [if whole.is_empty() { "0" } else { whole }, &".000"[..1 + DECIMALS - fraction.len()], decimals]
     {

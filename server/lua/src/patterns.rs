@@ -20,7 +20,7 @@
 //! reports its work to the `Meter`, so that the host can interrupt a long search.
 
 use crate::heap::strings::compare;
-use crate::meter::{BYTES_PER_STEP, Buffer, CHUNK_LEN, Meter};
+use crate::meter::{BYTES_PER_STEP, MeteredVec, CHUNK_LEN, Meter};
 use crate::value::Error;
 use std::ops::Range;
 use std::rc::Rc;
@@ -67,7 +67,7 @@ pub(crate) enum Capture {
 
 /// An entry on the backtracking stack: an alternative to try, or a change to the captures to undo.
 #[derive(Clone, Copy)]
-enum Backtrack {
+enum BacktrackEntry {
     /// `a?` matched a byte. Retry without that byte, by matching `item` (the next item) at offset `at`.
     Skip { at: usize, item: usize },
     /// `a*` or `a+` matched up to offset `at`. Retry with one byte fewer, by matching `item` (the next item) at offset
@@ -85,12 +85,12 @@ enum Backtrack {
 /// Scratch space that is reused between searches to avoid allocations.
 pub(crate) struct MatchScratch {
     captures: Vec<Capture>,
-    backtracks: Buffer<Backtrack>,
+    backtracks: MeteredVec<BacktrackEntry>,
 }
 
 impl MatchScratch {
     pub(crate) fn new(meter: &Rc<Meter>) -> MatchScratch {
-        MatchScratch { captures: Vec::new(), backtracks: Buffer::new(meter) }
+        MatchScratch { captures: Vec::new(), backtracks: MeteredVec::new(meter) }
     }
 
     /// Frees the backtracking stack if a complex pattern has made it large.
@@ -165,7 +165,7 @@ struct Matcher<'a> {
 }
 
 /// The result of matching one item of the pattern.
-enum Step {
+enum StepResult {
     /// The item matched. Continue at pattern offset `item` and subject offset `at`.
     Next {
         at: usize,
@@ -194,19 +194,19 @@ impl Matcher<'_> {
         loop {
             self.meter.charge(1)?;
             let step = match self.step(at, item)? {
-                Step::Mismatch => self.backtrack()?,
+                StepResult::Mismatch => self.backtrack()?,
                 step => step,
             };
             match step {
-                Step::Next { at: next_at, item: next_item } => (at, item) = (next_at, next_item),
-                Step::Matched => return Ok(Some(at)),
-                Step::Mismatch => return Ok(None),
+                StepResult::Next { at: next_at, item: next_item } => (at, item) = (next_at, next_item),
+                StepResult::Matched => return Ok(Some(at)),
+                StepResult::Mismatch => return Ok(None),
             }
         }
     }
 
     /// Pushes an entry onto the backtracking stack. Fails if the stack is full.
-    fn push(&mut self, entry: Backtrack) -> Result<(), MatchError> {
+    fn push(&mut self, entry: BacktrackEntry) -> Result<(), MatchError> {
         if self.work.backtracks.len() == BACKTRACKS_MAX {
             return Err(MatchError::Pattern("pattern too complex"));
         }
@@ -214,13 +214,13 @@ impl Matcher<'_> {
     }
 
     /// Matches one item of the pattern.
-    fn step(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
-        let Some(&first) = self.pattern.get(item) else { return Ok(Step::Matched) };
+    fn step(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
+        let Some(&first) = self.pattern.get(item) else { return Ok(StepResult::Matched) };
         match first {
             b'(' => self.open(at, item),
             b')' => self.close(at, item),
             b'$' if item + 1 == self.pattern.len() => {
-                Ok(if at == self.subject.len() { Step::Matched } else { Step::Mismatch })
+                Ok(if at == self.subject.len() { StepResult::Matched } else { StepResult::Mismatch })
             }
             b'%' => match self.pattern.get(item + 1) {
                 Some(b'b') => self.balanced(at, item),
@@ -233,7 +233,7 @@ impl Matcher<'_> {
     }
 
     /// `(` begins a capture. `()` captures the current position.
-    fn open(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
+    fn open(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
         if self.work.captures.len() == CAPTURES_MAX {
             return Err(MatchError::Pattern("too many captures"));
         }
@@ -243,29 +243,29 @@ impl Matcher<'_> {
         } else {
             Capture::Open { start: at }
         });
-        self.push(Backtrack::RemoveCapture)?;
-        Ok(Step::Next { at, item: item + if is_position { 2 } else { 1 } })
+        self.push(BacktrackEntry::RemoveCapture)?;
+        Ok(StepResult::Next { at, item: item + if is_position { 2 } else { 1 } })
     }
 
     /// `)` ends the innermost open capture.
-    fn close(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
+    fn close(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
         let open = self.work.captures.iter().enumerate().rev().find_map(|(index, capture)| match *capture {
             Capture::Open { start } => Some((index, start)),
             _ => None,
         });
         let Some((index, start)) = open else { return Err(MatchError::Pattern("invalid pattern capture")) };
         self.work.captures[index] = Capture::Closed { start, end: at };
-        self.push(Backtrack::ReopenCapture { index, start })?;
-        Ok(Step::Next { at, item: item + 1 })
+        self.push(BacktrackEntry::ReopenCapture { index, start })?;
+        Ok(StepResult::Next { at, item: item + 1 })
     }
 
     /// `%bxy` matches a balanced string from `x` to `y`. For example, `%b()` matches nested parentheses.
-    fn balanced(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
+    fn balanced(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
         let Some(&[open, close]) = self.pattern.get(item + 2..item + 4) else {
             return Err(MatchError::Pattern("unbalanced pattern"));
         };
         if self.subject.get(at) != Some(&open) {
-            return Ok(Step::Mismatch);
+            return Ok(StepResult::Mismatch);
         }
         let mut depth = 1;
         for (i, &byte) in self.subject.iter().enumerate().skip(at + 1) {
@@ -273,18 +273,18 @@ impl Matcher<'_> {
             if byte == close {
                 depth -= 1;
                 if depth == 0 {
-                    return Ok(Step::Next { at: i + 1, item: item + 4 });
+                    return Ok(StepResult::Next { at: i + 1, item: item + 4 });
                 }
             } else if byte == open {
                 depth += 1;
             }
         }
-        Ok(Step::Mismatch)
+        Ok(StepResult::Mismatch)
     }
 
     /// `%f[set]` matches the empty string between a byte that is not in the set and one that is. The subject is treated
     /// as having a NUL before its start and after its end.
-    fn frontier(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
+    fn frontier(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
         let set = item + 2;
         if self.pattern.get(set) != Some(&b'[') {
             return Err(MatchError::Pattern("missing '[' after '%f' in pattern"));
@@ -293,19 +293,19 @@ impl Matcher<'_> {
         let before = at.checked_sub(1).map_or(0, |before| self.subject[before]);
         let after = self.subject.get(at).copied().unwrap_or(0);
         let is_frontier = !self.fits(before, set, end) && self.fits(after, set, end);
-        Ok(if is_frontier { Step::Next { at, item: end } } else { Step::Mismatch })
+        Ok(if is_frontier { StepResult::Next { at, item: end } } else { StepResult::Mismatch })
     }
 
     /// `%1` to `%9` match the same text as the capture with that number.
-    fn back_reference(&mut self, at: usize, item: usize, digit: u8) -> Result<Step, MatchError> {
+    fn back_reference(&mut self, at: usize, item: usize, digit: u8) -> Result<StepResult, MatchError> {
         let capture = digit.checked_sub(b'1').and_then(|index| self.work.captures.get(usize::from(index)));
         match capture {
             Some(&Capture::Closed { start, end }) => {
                 let here = self.subject.get(at..at + end - start).unwrap_or_default();
                 let matches = compare(self.meter, here, &self.subject[start..end])?.is_eq();
-                Ok(if matches { Step::Next { at: at + end - start, item: item + 2 } } else { Step::Mismatch })
+                Ok(if matches { StepResult::Next { at: at + end - start, item: item + 2 } } else { StepResult::Mismatch })
             }
-            Some(Capture::Position(_)) => Ok(Step::Mismatch),
+            Some(Capture::Position(_)) => Ok(StepResult::Mismatch),
             Some(Capture::Open { .. }) | None => Err(MatchError::Pattern("invalid capture index")),
         }
     }
@@ -313,39 +313,39 @@ impl Matcher<'_> {
     /// Matches a single-byte item (a literal, `.`, `%x` or `[set]`) with its optional quantifier (`?`, `*`, `+` or
     /// `-`).
     #[inline]
-    fn single_byte(&mut self, at: usize, item: usize) -> Result<Step, MatchError> {
+    fn single_byte(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
         let end = self.item_end(item)?;
         let fits = self.subject.get(at).is_some_and(|&byte| self.fits(byte, item, end));
         // The offset of the next item, assuming that there is a quantifier at `end`.
         let next = end + 1;
         match self.pattern.get(end) {
             Some(b'?') if fits => {
-                self.push(Backtrack::Skip { at, item: next })?;
-                Ok(Step::Next { at: at + 1, item: next })
+                self.push(BacktrackEntry::Skip { at, item: next })?;
+                Ok(StepResult::Next { at: at + 1, item: next })
             }
-            Some(b'?') => Ok(Step::Next { at, item: next }),
-            Some(b'*') if !fits => Ok(Step::Next { at, item: next }),
+            Some(b'?') => Ok(StepResult::Next { at, item: next }),
+            Some(b'*') if !fits => Ok(StepResult::Next { at, item: next }),
             Some(b'*') => self.longest(at, at, item, end),
             Some(b'+') if fits => self.longest(at, at + 1, item, end),
             Some(b'-') => {
                 if fits {
-                    self.push(Backtrack::More { at, item, end })?;
+                    self.push(BacktrackEntry::More { at, item, end })?;
                 }
-                Ok(Step::Next { at, item: next })
+                Ok(StepResult::Next { at, item: next })
             }
-            _ if fits => Ok(Step::Next { at: at + 1, item: end }),
-            _ => Ok(Step::Mismatch),
+            _ if fits => Ok(StepResult::Next { at: at + 1, item: end }),
+            _ => Ok(StepResult::Mismatch),
         }
     }
 
     /// Greedily matches `a*` or `a+`. Backtracking cannot move the end of the match before `earliest`, which is `at`
     /// for `a*` and `at + 1` for `a+`. Requires: the byte at offset `at` matches.
-    fn longest(&mut self, at: usize, earliest: usize, item: usize, end: usize) -> Result<Step, MatchError> {
+    fn longest(&mut self, at: usize, earliest: usize, item: usize, end: usize) -> Result<StepResult, MatchError> {
         let longest = at + 1 + self.run_len(&self.subject[at + 1..], item, end)?;
         if longest > earliest {
-            self.push(Backtrack::Fewer { at: longest, earliest, item: end + 1 })?;
+            self.push(BacktrackEntry::Fewer { at: longest, earliest, item: end + 1 })?;
         }
-        Ok(Step::Next { at: longest, item: end + 1 })
+        Ok(StepResult::Next { at: longest, item: end + 1 })
     }
 
     /// Returns how many leading bytes of `text` match the single-byte item `pattern[item..end]`.
@@ -372,35 +372,35 @@ impl Matcher<'_> {
         Ok(len)
     }
 
-    /// Pops the backtracking stack until it finds an untried alternative. Returns [`Step::Mismatch`] if there is none.
-    fn backtrack(&mut self) -> Result<Step, MatchError> {
+    /// Pops the backtracking stack until it finds an untried alternative. Returns [`StepResult::Mismatch`] if there is none.
+    fn backtrack(&mut self) -> Result<StepResult, MatchError> {
         while let Some(entry) = self.work.backtracks.pop() {
             match entry {
-                Backtrack::Skip { at, item } => return Ok(Step::Next { at, item }),
-                Backtrack::Fewer { at, earliest, item } => {
+                BacktrackEntry::Skip { at, item } => return Ok(StepResult::Next { at, item }),
+                BacktrackEntry::Fewer { at, earliest, item } => {
                     let at = at - 1;
                     if at > earliest {
-                        self.work.backtracks.push(Backtrack::Fewer { at, earliest, item })?;
+                        self.work.backtracks.push(BacktrackEntry::Fewer { at, earliest, item })?;
                     }
-                    return Ok(Step::Next { at, item });
+                    return Ok(StepResult::Next { at, item });
                 }
-                Backtrack::More { at, item, end } => {
+                BacktrackEntry::More { at, item, end } => {
                     let at = at + 1;
                     self.meter.spend(end - item);
                     if self.subject.get(at).is_some_and(|&byte| self.fits(byte, item, end)) {
-                        self.work.backtracks.push(Backtrack::More { at, item, end })?;
+                        self.work.backtracks.push(BacktrackEntry::More { at, item, end })?;
                     }
-                    return Ok(Step::Next { at, item: end + 1 });
+                    return Ok(StepResult::Next { at, item: end + 1 });
                 }
-                Backtrack::RemoveCapture => {
+                BacktrackEntry::RemoveCapture => {
                     self.work.captures.pop();
                 }
-                Backtrack::ReopenCapture { index, start } => {
+                BacktrackEntry::ReopenCapture { index, start } => {
                     self.work.captures[index] = Capture::Open { start };
                 }
             }
         }
-        Ok(Step::Mismatch)
+        Ok(StepResult::Mismatch)
     }
 
     /// Returns the pattern offset just past a literal, `%x` or `[set]`, excluding any quantifier.

@@ -12,7 +12,7 @@ pub struct Value(u64);
 
 /// A [`Value`] decoded into an enum, for use with `match`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum View {
+pub enum ValueView {
     Nil,
     Bool(bool),
     Number(f64),
@@ -94,18 +94,18 @@ impl Value {
     }
 
     #[inline]
-    pub fn view(self) -> View {
+    pub fn view(self) -> ValueView {
         let handle = self.0 as u32;
         match self.tag() {
-            ..FIRST_TAG => View::Number(self.float()),
-            TRUE_TAG => View::Bool(true),
-            NULL_TAG => View::Null,
-            STR_TAG => View::Str(Str(handle)),
-            TABLE_TAG => View::Table(Table(handle)),
-            FUNCTION_TAG => View::Function(Function(handle)),
-            THREAD_TAG => View::Thread(Thread(handle)),
-            _ if self.is(Value::FALSE) => View::Bool(false),
-            _ => View::Nil,
+            ..FIRST_TAG => ValueView::Number(self.float()),
+            TRUE_TAG => ValueView::Bool(true),
+            NULL_TAG => ValueView::Null,
+            STR_TAG => ValueView::Str(Str(handle)),
+            TABLE_TAG => ValueView::Table(Table(handle)),
+            FUNCTION_TAG => ValueView::Function(Function(handle)),
+            THREAD_TAG => ValueView::Thread(Thread(handle)),
+            _ if self.is(Value::FALSE) => ValueView::Bool(false),
+            _ => ValueView::Nil,
         }
     }
 
@@ -134,14 +134,14 @@ impl Value {
     #[inline]
     pub(crate) fn type_index(self) -> usize {
         match self.view() {
-            View::Nil => 0,
-            View::Bool(_) => 1,
-            View::Number(_) => 2,
-            View::Str(_) => 3,
-            View::Table(_) => 4,
-            View::Function(_) => 5,
-            View::Thread(_) => 6,
-            View::Null => 7,
+            ValueView::Nil => 0,
+            ValueView::Bool(_) => 1,
+            ValueView::Number(_) => 2,
+            ValueView::Str(_) => 3,
+            ValueView::Table(_) => 4,
+            ValueView::Function(_) => 5,
+            ValueView::Thread(_) => 6,
+            ValueView::Null => 7,
         }
     }
 

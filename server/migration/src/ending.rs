@@ -2,9 +2,9 @@
 //! own.
 
 use crate::JobContext;
-use crate::job::{Failure, Operation, State};
-use crate::readers::{Backoff, Throttle};
-use cluster_bus::{ReplicaKinds, Stage};
+use crate::job::{Failure, MigrationDirection, State};
+use crate::backpressure::{Backoff, Throttle};
+use cluster_bus::{ReplicaSoftware, Stage};
 use store::{SlotDeletion, encode_syncslots};
 
 /// The number of keys deleted per step.
@@ -34,7 +34,7 @@ impl JobContext<'_> {
             }
         }
         let has_moved = self.cluster.view(|machine| machine.shard_owns(&job.target, &job.slots));
-        if job.operation == Operation::Import {
+        if job.operation == MigrationDirection::Import {
             self.announce_end(has_moved);
         }
         self.cluster.with(|machine, cx| machine.end_transfer(cx, &job.name));
@@ -57,7 +57,7 @@ impl JobContext<'_> {
 
     /// Whether at least one replica runs Valkey, and all replicas can apply CLUSTER SYNCSLOTS.
     fn has_valkey_replicas(&self) -> bool {
-        self.cluster.view(|machine| machine.replica_kinds()).0 == ReplicaKinds::WithValkey
+        self.cluster.view(|machine| machine.replica_kinds()).0 == ReplicaSoftware::WithValkey
     }
 
     /// Announces an import to any Valkey replicas, so that they hide the imported keys until the import ends.

@@ -13,11 +13,11 @@ use crate::job::{Failure, State, log_job};
 use crate::link::{
     BYTES, CATALOG, Link, Message, STORED_BYTES, STORED_VOLATILE_BYTES, TICK_MS, VOLATILE_BYTES,
 };
-use crate::readers::Backoff;
-use crate::room::MemorySize;
+use crate::backpressure::Backoff;
+use crate::memory_check::MemorySize;
 use crate::writes::{PIECE_BYTES, PendingWrites};
 use cluster_bus::Stage;
-use disk::SlotSnapshots;
+use disk::SlotSnapshotter;
 use keyspace::Entry;
 use keyspace::compression::CompressionTotals;
 use os::work_memory::QUEUED;
@@ -37,13 +37,13 @@ const WORK_BYTES: usize = SLOT_COUNT * size_of::<u64>() + 6 * PIECE_BYTES;
 
 struct Export<'t> {
     task: &'t JobContext<'t>,
-    out: Output<'t>,
+    out: ExportWriter<'t>,
     /// The database that is selected on the connection.
     db: Option<usize>,
 }
 
 /// The buffered output of the connection.
-struct Output<'t> {
+struct ExportWriter<'t> {
     link: Link<'t>,
     watch: ExportMonitor<'t>,
     buffer: Vec<u8>,
@@ -120,7 +120,7 @@ impl JobContext<'_> {
         let cursor = log.cursor_at(log.end()).map_err(|_| Failure::Demoted)?;
         drop(exclusive);
         let watch = ExportMonitor { task: self, writes: PendingWrites::new(log, cursor), held_since: None };
-        Ok(Export { task: self, db: None, out: Output { link, watch, buffer: Vec::new() } })
+        Ok(Export { task: self, db: None, out: ExportWriter { link, watch, buffer: Vec::new() } })
     }
 
     /// Whether the published routing table blocks commands for the slots.
@@ -236,7 +236,7 @@ impl Export<'_> {
         self.forward()
     }
 
-    fn send_slot(&mut self, snapshots: &mut SlotSnapshots<'_>, slot: Slot) -> Result<(), Failure> {
+    fn send_slot(&mut self, snapshots: &mut SlotSnapshotter<'_>, slot: Slot) -> Result<(), Failure> {
         let offset = loop {
             if let Some(offset) = snapshots.begin(slot) {
                 break offset;
@@ -342,7 +342,7 @@ impl ExportMonitor<'_> {
     }
 }
 
-impl Output<'_> {
+impl ExportWriter<'_> {
     fn add(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         if bytes.len() >= PIECE_BYTES {
             self.flush_buffer()?;
@@ -372,7 +372,7 @@ impl Output<'_> {
 }
 
 /// The writer for the snapshot. The reason for an error is stored in the job, not in the `io::Error`.
-impl Write for Output<'_> {
+impl Write for ExportWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.add(bytes).map(|()| bytes.len()).map_err(|failure| {
             let told =

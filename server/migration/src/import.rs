@@ -4,7 +4,7 @@
 use crate::JobContext;
 use crate::job::{Failure, State, log_job};
 use crate::link::{Link, Message, TICK_MS, USAGE};
-use crate::readers::{Backoff, Throttle};
+use crate::backpressure::{Backoff, Throttle};
 use cluster_bus::Stage;
 use os::{Socket, clock, log};
 use persistence::aof::wrapped::WrappedCommand;
@@ -51,7 +51,7 @@ pub enum ApplyResult {
 
 /// How far the target's replicas and search indexes have caught up with the snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Progress {
+struct CatchUpProgress {
     /// The sum of the replicas' acknowledged offsets, each capped at the end of the snapshot.
     replicas: u64,
     indexes: IndexProgress,
@@ -68,7 +68,7 @@ struct Import<'t> {
     /// The write log offset at which the imported snapshot ends.
     snapshot_end: Option<u64>,
     /// The furthest progress since the snapshot ended, and the monotonic time at which it was reached.
-    progress: Option<(Progress, i64)>,
+    progress: Option<(CatchUpProgress, i64)>,
     /// The replicas that have not reached `snapshot_end` in time.
     lagging: Vec<String>,
     /// The dataset's change count at the end of the snapshot, which an RDB save must cover. `is_saving` is set once the
@@ -306,7 +306,7 @@ impl Import<'_> {
         let JobContext { data, replication, .. } = self.task;
         let now_ms = clock::steady_ms();
         let replicas = replication.replicas().iter().map(|replica| replica.acked_offset.min(offset)).sum();
-        let progress = Progress { replicas, indexes: data.indexes().progress() };
+        let progress = CatchUpProgress { replicas, indexes: data.indexes().progress() };
         self.progress.take_if(|(greatest, _)| *greatest < progress);
         let (_, since_ms) = *self.progress.get_or_insert((progress, now_ms));
         now_ms.abs_diff(since_ms) < self.task.settings().cluster_node_timeout_ms

@@ -18,7 +18,7 @@ pub(crate) use log_job;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
-pub enum Operation {
+pub enum MigrationDirection {
     Export,
     Import,
 }
@@ -82,7 +82,7 @@ pub(crate) enum Failure {
 /// A single migration, updated by its own thread. Other crates can only read or [cancel](crate::Migrations::cancel) it.
 pub struct Job {
     pub(crate) name: MigrationId,
-    pub(crate) operation: Operation,
+    pub(crate) operation: MigrationDirection,
     pub(crate) slots: SlotSet,
     /// The slot ranges, as the operator specified them.
     pub(crate) ranges: String,
@@ -117,12 +117,12 @@ pub struct Status {
     failure: Option<Failure>,
 }
 
-impl Operation {
+impl MigrationDirection {
     /// Returns the role of the other node.
     pub(crate) fn peer(self) -> &'static str {
         match self {
-            Operation::Export => "target",
-            Operation::Import => "source",
+            MigrationDirection::Export => "target",
+            MigrationDirection::Import => "source",
         }
     }
 }
@@ -143,7 +143,7 @@ impl Status {
 
 impl Job {
     reader!(name: &MigrationId);
-    reader!(operation: Operation);
+    reader!(operation: MigrationDirection);
     reader!(slots: &SlotSet);
     reader!(ranges: &str);
     reader!(source: &NodeId);
@@ -159,7 +159,7 @@ impl Job {
 
     pub(crate) fn new(
         name: MigrationId,
-        operation: Operation,
+        operation: MigrationDirection,
         (slots, ranges): (SlotSet, String),
         (source, target): (NodeId, NodeId),
     ) -> Job {
@@ -194,7 +194,7 @@ impl Job {
     }
 
     pub fn peer(&self) -> NodeId {
-        if self.operation == Operation::Export { self.target } else { self.source }
+        if self.operation == MigrationDirection::Export { self.target } else { self.source }
     }
 
     pub(crate) fn transfer(&self, stage: Stage) -> Transfer {

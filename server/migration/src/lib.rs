@@ -6,13 +6,13 @@
 //! target side, which runs commands through a [`CommandApplier`].
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod gains;
+mod save_after_import;
 mod job;
-mod readers;
+mod backpressure;
 mod ending;
 mod stream;
 mod walk;
-mod room;
+mod memory_check;
 mod link;
 mod import;
 mod request;
@@ -21,20 +21,20 @@ mod writes;
 mod export;
 
 pub use import::{ApplyResult, CommandApplier};
-pub use job::{Job, Operation, State};
+pub use job::{Job, MigrationDirection, State};
 
 use cluster::Cluster;
 use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, Stage, Transfer};
 use config::{Config, Settings};
 use disk::Disk;
-use gains::SlotGainSaver;
+use save_after_import::SlotGainSaver;
 use job::Failure;
 use os::{Socket, Tls, clock};
 use parking_lot::Mutex;
 use protocol::Slot;
-use readers::Backoff;
+use backpressure::Backoff;
 use replication::Replication;
-use session::{Gate, Shared};
+use session::{Gate, SharedHandles};
 use stats::{Stats, ThreadStats};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ struct JobContext<'a> {
 
 impl Migrations {
     pub fn new(
-        shared: &Shared,
+        shared: &SharedHandles,
         data: Arc<Dataset>,
         tls: Arc<Tls>,
         disk: Arc<Disk>,
@@ -141,9 +141,9 @@ impl Migrations {
         slots: (SlotSet, String),
         target: NodeId,
     ) -> Result<(), CommandError> {
-        let job = Job::new(name, Operation::Export, slots, (self.own_id(), target));
+        let job = Job::new(name, MigrationDirection::Export, slots, (self.own_id(), target));
         let mut jobs = self.jobs.lock();
-        let exports = jobs.iter().filter(|other| other.operation == Operation::Export);
+        let exports = jobs.iter().filter(|other| other.operation == MigrationDirection::Export);
         let waiting = exports.filter(|other| other.status().state == State::Connecting);
         if let Some(slot) =
             waiting.flat_map(|other| other.slots.iter()).find(|slot| job.slots.contains(*slot))
@@ -167,7 +167,7 @@ impl Migrations {
     pub fn request(self: &Arc<Self>, slots: SlotSet, source: NodeId) -> MigrationId {
         let name = Migrations::new_name();
         let ranges = slots.text(" ");
-        let job = Job::new(name, Operation::Import, (slots, ranges), (source, self.own_id()));
+        let job = Job::new(name, MigrationDirection::Import, (slots, ranges), (source, self.own_id()));
         self.start(&mut self.jobs.lock(), job, |task| task.request());
         name
     }
@@ -182,7 +182,7 @@ impl Migrations {
         applier: Box<dyn CommandApplier + Send>,
     ) {
         let mut jobs = self.jobs.lock();
-        let job = Job::new(name, Operation::Import, slots, (source, self.own_id()));
+        let job = Job::new(name, MigrationDirection::Import, slots, (source, self.own_id()));
         job.set_state(State::WaitingForAck);
         // End the job that requested these slots, if there is one.
         if let Some(at) =
@@ -244,8 +244,8 @@ impl Migrations {
         inherited.retain(|transfer| !running.contains(&transfer.name));
         for Transfer { name, stage, peer, slots, .. } in inherited {
             let (operation, nodes) = match stage.is_source_side() {
-                true => (Operation::Export, (self.own_id(), peer)),
-                false => (Operation::Import, (peer, self.own_id())),
+                true => (MigrationDirection::Export, (self.own_id(), peer)),
+                false => (MigrationDirection::Import, (peer, self.own_id())),
             };
             let ranges = slots.text(" ");
             let job = Job::new(name, operation, (slots, ranges), nodes);

@@ -1,15 +1,15 @@
 //! A migration's connection, used by the job's thread. Both sides send commands, and only the handshake has replies.
 
 use crate::JobContext;
-use crate::job::{Failure, Operation};
-use crate::room::MemorySize;
+use crate::job::{Failure, MigrationDirection};
+use crate::memory_check::MemorySize;
 use crate::stream::CommandBuffer;
 use config::strerror;
 use nix::poll::PollFlags;
 use os::{Socket, clock, log};
-use peers::{Peer, Route, TimeoutPolicy, is_temporary};
+use peers::{PeerConnection, ConnectOptions, TimeoutPolicy, is_temporary};
 use protocol::number::parse_u64;
-use protocol::{Argv, Module, Modules};
+use protocol::{Argv, Module, ModuleSet};
 use std::io::{self, ErrorKind, Write};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub(crate) struct Link<'t> {
     pub input: CommandBuffer,
     pub peer: PeerInfo,
     /// Keeps the write log Valkey-compatible during an export, until the target identifies itself as Balas.
-    pub valkey_reader: Option<replication::ValkeyReader>,
+    pub valkey_reader: Option<replication::ValkeyReaderGuard>,
     /// A parsed message that `next_message` has not returned yet, such as one that arrived during a write.
     unread: Option<Message>,
     /// When data last arrived from the peer, in monotonic time.
@@ -65,7 +65,7 @@ pub(crate) struct Link<'t> {
 pub(crate) struct PeerInfo {
     pub is_balas: bool,
     /// The peer's modules. Only Balas reports them.
-    pub modules: Modules,
+    pub modules: ModuleSet,
     pub wants_usage: bool,
     /// The size of the source's keys, or zero if not reported.
     pub size: MemorySize,
@@ -98,7 +98,7 @@ impl PeerInfo {
             }
             return Ok(None);
         }
-        if is(2, b"USAGE") && task.job.operation == Operation::Import {
+        if is(2, b"USAGE") && task.job.operation == MigrationDirection::Import {
             return task.apply_usage(argv).map(|()| None).ok_or(Failure::UnexpectedMessage);
         }
         if is(2, b"FAILED") && argv.len() == 4 {
@@ -145,7 +145,7 @@ impl<'t> Link<'t> {
         };
         let unreachable =
             |error| Failure::Other(format!("Unable to connect to {other} node: {}", strerror(&error)));
-        let mut peer = Peer::new(connect_to_peer(task).map_err(unreachable)?, task);
+        let mut peer = PeerConnection::new(connect_to_peer(task).map_err(unreachable)?, task);
         if let Some(refusal) = peer.log_in(&task.settings()).map_err(lost)? {
             return Err(failed(&format!("Failed to AUTH to {other} node"), &refusal));
         }
@@ -241,7 +241,7 @@ impl<'t> Link<'t> {
         self.task.stats.repl_out_bytes.add(bytes.len() as u64);
         // The source also reads while writing. Otherwise, the target's ACKs would pile up during a long snapshot.
         let mut events = PollFlags::POLLOUT;
-        events.set(PollFlags::POLLIN, self.task.job.operation == Operation::Export);
+        events.set(PollFlags::POLLIN, self.task.job.operation == MigrationDirection::Export);
         while !bytes.is_empty() || self.socket.has_unsent() {
             if events.contains(PollFlags::POLLIN) {
                 self.receive(0).and_then(|_| self.parse_messages())?;
@@ -309,5 +309,5 @@ fn connect_to_peer(task: &JobContext<'_>) -> io::Result<Socket> {
     let node = routing.nodes.iter().find(|node| node.id == task.job.peer()).ok_or(ErrorKind::NotFound)?;
     let host = node.address.ip.as_str();
     let port = node.address.client_port(settings.tls.replication);
-    Route::to_node(host, port, &settings).connect(&settings, &task.migrations.tls, task)
+    ConnectOptions::to_node(host, port, &settings).connect(&settings, &task.migrations.tls, task)
 }

@@ -14,7 +14,7 @@ use core::ffi::{c_char, c_void};
 pub const PLAIN_ALIGN: usize = 8;
 
 /// A callback that receives a piece of output, and the context pointer that was passed with the callback.
-pub type Output = unsafe extern "C" fn(text: *const c_char, context: *mut c_void);
+pub type OutputCallback = unsafe extern "C" fn(text: *const c_char, context: *mut c_void);
 
 // Declared in `mimalloc.h`, except for `balas_is_in_sparse_page`, which is in `mimalloc.c`.
 unsafe extern "C" {
@@ -27,6 +27,6 @@ unsafe extern "C" {
     pub fn mi_free(block: *mut c_void);
     pub fn mi_usable_size(block: *const c_void) -> usize;
     pub fn mi_collect(force: bool);
-    pub fn mi_stats_print_out(output: Option<Output>, context: *mut c_void);
+    pub fn mi_stats_print_out(output: Option<OutputCallback>, context: *mut c_void);
     pub fn balas_is_in_sparse_page(block: *const c_void) -> bool;
 }

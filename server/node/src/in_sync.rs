@@ -2,7 +2,7 @@
 //! report for operators. The *in-sync set* consists of the replicas that must acknowledge a write before the client
 //! gets its reply.
 
-use crate::stall::Stalls;
+use crate::stall::StallDetector;
 use cluster::Cluster;
 use cluster_bus::{InSyncStatus, NodeId};
 use config::{Config, Settings};
@@ -10,7 +10,7 @@ use os::{clock, log};
 use replication::Replication;
 use session::Gate;
 use std::time::Duration;
-use store::Commits;
+use store::CommitTracker;
 
 const PERIOD: Duration = Duration::from_millis(100);
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
@@ -63,10 +63,10 @@ impl InSyncReport {
 pub fn run(
     config: &Config,
     gate: &Gate,
-    commits: &Commits,
+    commits: &CommitTracker,
     replication: &Replication,
     cluster: Option<&Cluster>,
-    stalls: &Stalls,
+    stalls: &StallDetector,
 ) {
     // The current status, and the time at which to log it if it persists.
     let mut status = OFF;

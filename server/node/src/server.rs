@@ -1,7 +1,7 @@
 //! The state of the server, shared by all threads.
 
 use crate::sentinel::Sentinel;
-use crate::stall::Stalls;
+use crate::stall::StallDetector;
 use acl::Acl;
 use cluster::Cluster;
 use config::{Config, Settings};
@@ -10,8 +10,8 @@ use indexing::SearchService;
 use migration::Migrations;
 use os::{HttpListeners, Listeners, Shutdown, Tls, clock, random};
 use replication::Replication;
-use scripting::Scripts;
-use session::{Audit, ClientMemory, ConnectionsByAddress, Exclusive, Gate, Mailboxes, Monitors, Shared};
+use scripting::ScriptingState;
+use session::{AuditLog, ClientMemory, ConnectionsByAddress, Exclusive, Gate, Mailboxes, Monitors, SharedHandles};
 use stats::Stats;
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -26,12 +26,12 @@ pub struct Server {
     pub gate: Arc<Gate>,
     pub mailboxes: Arc<Mailboxes>,
     pub acl: Arc<Acl>,
-    pub audit: Audit,
+    pub audit: AuditLog,
     pub monitors: Monitors,
     pub client_memory: ClientMemory,
     pub addresses: ConnectionsByAddress,
     pub data: Arc<Dataset>,
-    pub scripts: Arc<Scripts>,
+    pub scripts: Arc<ScriptingState>,
     pub disk: Arc<Disk>,
     pub replication: Arc<Replication>,
     /// `None` unless `cluster-enabled`.
@@ -39,7 +39,7 @@ pub struct Server {
     /// `None` unless `cluster-enabled`.
     pub migrations: Option<Arc<Migrations>>,
     pub searches: Arc<SearchService>,
-    pub stalls: Stalls,
+    pub stalls: StallDetector,
     /// `None` unless the process is a Sentinel.
     pub sentinel: Option<Arc<Sentinel>>,
     pub shutdown: Shutdown,
@@ -71,7 +71,7 @@ impl Server {
             server.cluster = Some(cluster.clone());
             server.searches =
                 Arc::new(SearchService::new(&shared, data.clone(), tls.clone(), server.cluster.clone()));
-            server.stalls = Stalls::new(&shared, data.clone(), disk.clone(), server.cluster.clone());
+            server.stalls = StallDetector::new(&shared, data.clone(), disk.clone(), server.cluster.clone());
             let (disk, replication) = (disk.clone(), replication.clone());
             let migrations = Migrations::new(&shared, data.clone(), tls.clone(), disk, replication, cluster);
             server.migrations = Some(Arc::new(migrations));
@@ -96,7 +96,7 @@ impl Server {
 
     /// Creates a server that is neither a cluster node nor a Sentinel.
     fn standalone(
-        shared: &Shared,
+        shared: &SharedHandles,
         tls: Arc<Tls>,
         acl: Arc<Acl>,
         run_id: String,
@@ -104,14 +104,14 @@ impl Server {
     ) -> Server {
         let data = Arc::new(Dataset::new(shared, &run_id));
         let started_ms = clock::now_ms();
-        let scripts = Arc::new(Scripts::default());
+        let scripts = Arc::new(ScriptingState::default());
         let disk = Arc::new(Disk::new(shared, data.clone(), scripts.clone(), started_ms));
         Server {
             replication: Arc::new(Replication::new(shared, data.clone(), disk.clone(), tls.clone())),
             searches: Arc::new(SearchService::new(shared, data.clone(), tls.clone(), None)),
-            stalls: Stalls::new(shared, data.clone(), disk.clone(), None),
+            stalls: StallDetector::new(shared, data.clone(), disk.clone(), None),
             acl,
-            audit: Audit::default(),
+            audit: AuditLog::default(),
             monitors: Default::default(),
             client_memory: ClientMemory::new(max_threads),
             addresses: Default::default(),
@@ -148,7 +148,7 @@ impl Server {
     }
 }
 
-fn new_shared(config: Arc<Config>, max_threads: usize) -> Shared {
+fn new_shared(config: Arc<Config>, max_threads: usize) -> SharedHandles {
     let gate = Arc::new(Gate::with_room(1, max_threads));
-    Shared { config, gate, stats: Arc::default(), mailboxes: Arc::default() }
+    SharedHandles { config, gate, stats: Arc::default(), mailboxes: Arc::default() }
 }

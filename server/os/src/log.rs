@@ -19,7 +19,7 @@ pub use {crate::identity::log_text, tracing};
 use crate::clock;
 use crate::text::one_line;
 use config::{LogFormat, LogTimestamps, Settings};
-use format::{Fields, Line};
+use format::{EventFields, Line};
 use parking_lot::RwLock;
 use std::ffi::CString;
 use std::fs::{File, OpenOptions};
@@ -213,9 +213,9 @@ impl<S: Subscriber> Layer<S> for Formatter {
         if event.metadata().target() != TARGET {
             return;
         }
-        let mut fields = Fields::default();
+        let mut fields = EventFields::default();
         event.record(&mut fields);
-        let Fields { message, others } = fields;
+        let EventFields { message, others } = fields;
         let level = match *event.metadata().level() {
             tracing::Level::TRACE => Level::Debug,
             tracing::Level::DEBUG => Level::Verbose,

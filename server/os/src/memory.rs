@@ -9,11 +9,11 @@
 //! can enlarge them without copying. With copying, an APPEND to a 500 MB string would sometimes take half a second.
 #![allow(unsafe_code)]
 
-mod spares;
+mod block_cache;
 
 pub use platform::ResidentMemory;
 pub use platform::server::resident;
-pub use spares::{keep_spare_blocks, recycling};
+pub use block_cache::{keep_spare_blocks, recycling};
 
 use crate::work_memory::SEARCHES;
 use crossbeam_utils::CachePadded;
@@ -99,7 +99,7 @@ fn allocation_of(block: *mut u8) -> *mut c_void {
 #[inline(always)]
 fn allocate(layout: Layout, is_zeroed: bool) -> *mut u8 {
     let block = match BlockSource::of(layout.size(), layout.align()) {
-        BlockSource::Plain if !is_zeroed => spares::take(layout.size())
+        BlockSource::Plain if !is_zeroed => block_cache::take(layout.size())
             .map_or_else(|| mi_allocate(layout, false).cast(), |block| block.as_ptr()),
         BlockSource::Plain | BlockSource::Aligned => mi_allocate(layout, is_zeroed).cast(),
         BlockSource::Large | BlockSource::Mapped => allocate_large(layout.size(), is_zeroed),
@@ -169,10 +169,10 @@ unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         count(-counted(layout.size()));
         // SAFETY: the caller passes a block from this allocator with its layout, and does not use it afterward. A
-        // `Plain` block has the counted size of its layout, as `spares::keep` requires.
+        // `Plain` block has the counted size of its layout, as `block_cache::keep` requires.
         unsafe {
             match BlockSource::of(layout.size(), layout.align()) {
-                BlockSource::Plain if spares::keep(ptr, layout.size()).is_some() => {}
+                BlockSource::Plain if block_cache::keep(ptr, layout.size()).is_some() => {}
                 BlockSource::Plain | BlockSource::Aligned => mi::mi_free(ptr.cast()),
                 BlockSource::Large => mi::mi_free(allocation_of(ptr)),
                 BlockSource::Mapped => _ = libc::munmap(allocation_of(ptr), LARGE_OFFSET + layout.size()),
@@ -325,7 +325,7 @@ pub fn release_free_pages() {
 fn collect(purges: bool) {
     // SAFETY: spare blocks come from mimalloc and are not in use. `mi_collect` has no preconditions.
     unsafe {
-        std::iter::from_fn(spares::take_any).for_each(|block| mi::mi_free(block.as_ptr().cast()));
+        std::iter::from_fn(block_cache::take_any).for_each(|block| mi::mi_free(block.as_ptr().cast()));
         mi::mi_collect(purges);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::log;
 use config::Config;
-use config::container::{self, Container};
+use config::container::{self, ProcessCgroups};
 use keyspace::evict::Policy;
 
 /// The largest `maxmemory`, as a percentage of the container limit, that leaves room for fragmentation.
@@ -11,7 +11,7 @@ const FITTING_PERCENT: u64 = 80;
 /// Warns if the container has a memory limit, and `maxmemory` is unset or too close to it.
 pub fn check_maxmemory(config: &Config) {
     let settings = config.settings();
-    let Some(limit_bytes) = Container::own().limit_bytes() else { return explain_percentage(config) };
+    let Some(limit_bytes) = ProcessCgroups::own().limit_bytes() else { return explain_percentage(config) };
     if let Some(warning) = warning(settings.maxmemory_bytes, settings.maxmemory_policy, limit_bytes) {
         log::warning(&warning);
     }
@@ -19,7 +19,7 @@ pub fn check_maxmemory(config: &Config) {
 
 /// Warns if `maxmemory` is a percentage, but no container limit was found.
 pub fn explain_percentage(config: &Config) {
-    let container = Container::own();
+    let container = ProcessCgroups::own();
     let Some(percent) = config.maxmemory_percent().filter(|_| container.last_limit_bytes().is_none()) else {
         return;
     };

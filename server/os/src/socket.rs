@@ -9,7 +9,7 @@ use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
-use transport::{Received, TlsSession};
+use transport::{ReadOutcome, TlsSession};
 
 pub use transport::write_some;
 
@@ -41,13 +41,13 @@ impl Socket {
 
     /// Reads the available data into `buf`, and reports whether there may be more.
     #[inline]
-    pub fn receive(&mut self, buf: &mut [u8]) -> io::Result<Received> {
+    pub fn receive(&mut self, buf: &mut [u8]) -> io::Result<ReadOutcome> {
         let bytes = match self {
             Socket::Tcp(stream) => stream.read(buf)?,
             Socket::Unix(stream) => stream.read(buf)?,
             Socket::Tls(stream, session) => return session.lock().read(stream, buf),
         };
-        Ok(Received { bytes, more: bytes == buf.len() })
+        Ok(ReadOutcome { bytes, more: bytes == buf.len() })
     }
 
     /// Whether bytes accepted by [`Write::write`] are still buffered in the TLS session.

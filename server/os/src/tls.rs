@@ -18,11 +18,11 @@ const WARN_BEFORE_SECONDS: i64 = 30 * DAY_SECONDS;
 pub struct Tls {
     context: ArcSwapOption<TlsContext>,
     /// The state of the loaded files. The lock serializes reloads, so that older settings cannot overwrite newer ones.
-    files: Mutex<Files>,
+    files: Mutex<CertFileState>,
 }
 
 #[derive(Default)]
-struct Files {
+struct CertFileState {
     /// The files' metadata when they were loaded, for detecting changes.
     stamps: Vec<Option<FileStamp>>,
     /// When the last certificate expiry warning was logged, in days since the Unix epoch.
@@ -35,7 +35,7 @@ impl Tls {
         self.load(&mut self.files.lock(), settings)
     }
 
-    fn load(&self, files: &mut Files, settings: &TlsSettings) -> Result<(), TlsError> {
+    fn load(&self, files: &mut CertFileState, settings: &TlsSettings) -> Result<(), TlsError> {
         if !settings.is_used() {
             self.context.store(None);
             return Ok(());

@@ -5,29 +5,29 @@ use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// Memory that is retained only for the running snapshot.
-pub static SNAPSHOT: Account = Account::new();
+pub static SNAPSHOT: MemoryAccount = MemoryAccount::new();
 /// The parts of large values that the snapshot shared with the keyspace when they were last measured. Commands may have
 /// copied or deleted them since.
-pub static SHARED_WITH_SNAPSHOT: Account = Account::new();
+pub static SHARED_WITH_SNAPSHOT: MemoryAccount = MemoryAccount::new();
 /// An estimate of the evicted or flushed data that the snapshot retains, but that [`SNAPSHOT`] does not include yet.
 /// The next measurement of the snapshot's memory replaces this estimate.
-pub static UNMEASURED: Account = Account::new();
+pub static UNMEASURED: MemoryAccount = MemoryAccount::new();
 /// Queued cluster bus messages, both incoming and outgoing.
-pub static BUS: Account = Account::new();
+pub static BUS: MemoryAccount = MemoryAccount::new();
 /// Messages queued for clients, and values and buffers that are about to be freed.
-pub static QUEUED: Account = Account::new();
+pub static QUEUED: MemoryAccount = MemoryAccount::new();
 /// The Lua states of all threads, including uncollected garbage.
-pub static LUA: Account = Account::new();
+pub static LUA: MemoryAccount = MemoryAccount::new();
 /// Memory [allocated](crate::memory::as_search) by running searches.
-pub static SEARCHES: Account = Account::new();
+pub static SEARCHES: MemoryAccount = MemoryAccount::new();
 
 /// A thread-safe byte counter.
 #[derive(Default)]
-pub struct Account(CachePadded<AtomicI64>);
+pub struct MemoryAccount(CachePadded<AtomicI64>);
 
-impl Account {
-    pub const fn new() -> Account {
-        Account(CachePadded::new(AtomicI64::new(0)))
+impl MemoryAccount {
+    pub const fn new() -> MemoryAccount {
+        MemoryAccount(CachePadded::new(AtomicI64::new(0)))
     }
 
     #[inline]
@@ -41,7 +41,7 @@ impl Account {
         MemoryCharge { account: self, bytes }
     }
 
-    /// Like [`Account::charge`], but for several allocations. Each size is rounded up as the allocator would round it.
+    /// Like [`MemoryAccount::charge`], but for several allocations. Each size is rounded up as the allocator would round it.
     pub fn charge_blocks(&'static self, sizes: impl IntoIterator<Item = usize>) -> MemoryCharge {
         self.charge(sizes.into_iter().map(keyspace::types::counted).sum())
     }
@@ -54,9 +54,9 @@ impl Account {
     }
 }
 
-/// A guard that counts bytes in an [`Account`] until it is dropped.
+/// A guard that counts bytes in an [`MemoryAccount`] until it is dropped.
 pub struct MemoryCharge {
-    account: &'static Account,
+    account: &'static MemoryAccount,
     bytes: usize,
 }
 

@@ -11,14 +11,14 @@ const LINE_MAX_BYTES: usize = 64 * 1024;
 const READ_BYTES: usize = 64 * 1024;
 
 /// Sends commands and reads replies, with timeouts set by a [`TimeoutPolicy`].
-pub struct Peer<'p> {
+pub struct PeerConnection<'p> {
     /// The raw input stream, for reading data other than replies, such as a snapshot.
     pub input: BufReader<BlockingSocket<'p>>,
 }
 
-impl<'p> Peer<'p> {
-    pub fn new(socket: Socket, timeout: &'p dyn TimeoutPolicy) -> Peer<'p> {
-        Peer { input: BufReader::with_capacity(READ_BYTES, BlockingSocket { socket, timeout }) }
+impl<'p> PeerConnection<'p> {
+    pub fn new(socket: Socket, timeout: &'p dyn TimeoutPolicy) -> PeerConnection<'p> {
+        PeerConnection { input: BufReader::with_capacity(READ_BYTES, BlockingSocket { socket, timeout }) }
     }
 
     pub fn socket(&self) -> &Socket {

@@ -1,6 +1,6 @@
 //! Opens a connection: resolves the host, connects from `bind-source-addr`, and performs the TLS handshake.
 
-use crate::source::Source;
+use crate::source::SourceAddresses;
 use crate::wait::{BlockingSocket, TimeoutPolicy};
 use config::Settings;
 use nix::poll::PollFlags;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use transport::TlsSession;
 
 /// A server's address, and the options for connecting to it.
-pub struct Route<'a> {
+pub struct ConnectOptions<'a> {
     pub host: &'a str,
     pub port: u16,
     pub is_encrypted: bool,
@@ -19,15 +19,15 @@ pub struct Route<'a> {
     pub timeout: Duration,
 }
 
-impl<'a> Route<'a> {
+impl<'a> ConnectOptions<'a> {
     /// Returns a route with the same settings as a replica's connection to its master.
-    pub fn to_node(host: &'a str, port: u16, settings: &Settings) -> Route<'a> {
-        Route { host, port, is_encrypted: settings.tls.replication, timeout: Duration::from_secs(5) }
+    pub fn to_node(host: &'a str, port: u16, settings: &Settings) -> ConnectOptions<'a> {
+        ConnectOptions { host, port, is_encrypted: settings.tls.replication, timeout: Duration::from_secs(5) }
     }
 
     /// Connects to the first address that accepts, or returns the last error. May block on DNS.
     pub fn connect(&self, settings: &Settings, tls: &Tls, timeout: &dyn TimeoutPolicy) -> io::Result<Socket> {
-        let source = Source::resolve(&settings.bind_source_addr).unwrap_or_default();
+        let source = SourceAddresses::resolve(&settings.bind_source_addr).unwrap_or_default();
         let mut connected = Err(ErrorKind::NotFound.into());
         for address in source.order((self.host, self.port).to_socket_addrs()?) {
             connected = source.connect(address, timeout.left(Duration::ZERO)?.min(self.timeout));

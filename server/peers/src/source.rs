@@ -11,20 +11,20 @@ use std::time::Duration;
 /// As in Redis, binding is best-effort. The OS chooses the source address if none of these matches the target's address
 /// family, or if the matching address is not local or has no route to the target.
 #[derive(Default)]
-pub struct Source(Vec<IpAddr>);
+pub struct SourceAddresses(Vec<IpAddr>);
 
-impl Source {
+impl SourceAddresses {
     /// Parses a `bind-source-addr` value without using DNS. Returns `None` unless it is empty or an IP address.
-    pub fn without_lookup(text: &str) -> Option<Source> {
-        if text.is_empty() { Some(Source::default()) } else { text.parse().ok().map(|ip| Source(vec![ip])) }
+    pub fn without_lookup(text: &str) -> Option<SourceAddresses> {
+        if text.is_empty() { Some(SourceAddresses::default()) } else { text.parse().ok().map(|ip| SourceAddresses(vec![ip])) }
     }
 
     /// Parses a `bind-source-addr` value, and resolves it if it is a host name. May block on DNS.
-    pub fn resolve(text: &str) -> io::Result<Source> {
-        if let Some(source) = Source::without_lookup(text) {
+    pub fn resolve(text: &str) -> io::Result<SourceAddresses> {
+        if let Some(source) = SourceAddresses::without_lookup(text) {
             return Ok(source);
         }
-        Ok(Source(match text {
+        Ok(SourceAddresses(match text {
             "*" | "::*" => vec![bind_address(text)?],
             name => (name, 0).to_socket_addrs()?.map(|address| address.ip()).collect(),
         }))

@@ -31,7 +31,7 @@ pub struct ResidentMemory {
 
 /// `mremap`, which resizes a mapping without copying. It is exposed as a function pointer, because this crate forbids
 /// unsafe code and so cannot call it.
-pub struct Remap {
+pub struct MremapFn {
     pub call: unsafe extern "C" fn(*mut c_void, usize, usize, c_int, ...) -> *mut c_void,
     /// The flags to pass to `mremap`, which allow the mapping to move.
     pub flags: c_int,

@@ -23,7 +23,7 @@ pub use check::{check_aof, check_config};
 pub use startup::{PreparedStartup, prepare};
 
 use crate::net::{IoPool, accept_forever};
-use cli::Start;
+use cli::StartupOptions;
 use cluster::Cluster;
 use config::{Config, strerror};
 use node::{Sentinel, Server};
@@ -38,7 +38,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 /// Runs [`prepare`] and [`run`] on the calling thread.
-pub fn serve(start: Start) -> io::Result<i32> {
+pub fn serve(start: StartupOptions) -> io::Result<i32> {
     run(prepare(start)?)
 }
 

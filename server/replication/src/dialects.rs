@@ -26,9 +26,9 @@ use command_table::table;
 use os::{clock, log};
 use parking_lot::Mutex;
 use persistence::rdb::{Feature, IncompatibleKey};
-use persistence::{Dialect, Fork};
+use persistence::{Dialect, ServerFamily};
 use protocol::json_rules::{self, JsonSemantics};
-use protocol::{Argv, Module, Modules};
+use protocol::{Argv, Module, ModuleSet};
 use session::ReplicaHandshake;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -146,7 +146,7 @@ impl ReplicaDialects {
     }
 
     #[inline]
-    pub(crate) fn has_fork(&self, fork: Fork) -> bool {
+    pub(crate) fn has_fork(&self, fork: ServerFamily) -> bool {
         self.present.load(Ordering::Relaxed) != 0
             && self.all_present().any(|dialect| dialect.fork() == Some(fork))
     }
@@ -210,7 +210,7 @@ fn applies(dialect: Dialect, entry: LogEntry<'_>) -> bool {
     let is_harmless =
         dialect == Dialect::Redis72 && !entry.in_transaction && (is(b"HPEXPIREAT") || is(b"HPERSIST"));
     let rules =
-        if dialect.fork() == Some(Fork::Valkey) { JsonSemantics::Valkey } else { JsonSemantics::Redis };
+        if dialect.fork() == Some(ServerFamily::Valkey) { JsonSemantics::Valkey } else { JsonSemantics::Redis };
     json_rules::is_safe_for(rules, entry.argv.name())
         && (if is_harmless { Dialect::Redis74 } else { dialect }).applies(entry.argv.iter())
 }
@@ -250,7 +250,7 @@ impl Replication {
         })?;
         let oldest = is_stock(said).then(|| said.dialect.unwrap_or(Dialect::Redis72));
         let unfit = oldest.and_then(|dialect| dialect.first_unfit_key(self.data.keyspace()));
-        let module_key = is_stock(said).then(|| self.first_key_beyond(Modules::NONE)).flatten();
+        let module_key = is_stock(said).then(|| self.first_key_beyond(ModuleSet::NONE)).flatten();
         self.dialects.check_pause(&replica, unfit.is_some() || module_key.is_some())?;
         if let Some(key) = &module_key {
             log::notice(&format!("Replica {replica} does not report its modules, and the {key}"));
@@ -266,7 +266,7 @@ impl Replication {
     }
 
     /// Returns a key that needs a module that is not in `modules`.
-    fn first_key_beyond(&self, modules: Modules) -> Option<ModuleKey> {
+    fn first_key_beyond(&self, modules: ModuleSet) -> Option<ModuleKey> {
         let keyspace = self.data.keyspace();
         modules
             .lacking()

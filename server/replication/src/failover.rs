@@ -153,15 +153,15 @@ impl Replication {
         // Check again: the state may have changed while this thread waited for exclusive access.
         let (host, port) = match self.next_failover_step() {
             None => return,
-            Some(Step::TimedOut) => {
+            Some(FailoverAction::TimedOut) => {
                 self.abort_failover(exclusive.proof(), "Replica never caught up before timeout");
                 return;
             }
-            Some(Step::HandOver(host, port)) => {
+            Some(FailoverAction::HandOver(host, port)) => {
                 log::notice(&format!("Failover target {host}:{port} is synced, failing over."));
                 (host, port)
             }
-            Some(Step::Force(host, port)) => {
+            Some(FailoverAction::Force(host, port)) => {
                 log::notice(&format!("FAILOVER to {host}:{port} time out exceeded, failing over."));
                 (host, port)
             }
@@ -173,7 +173,7 @@ impl Replication {
         self.follow(&mut exclusive, Master::at(&host, port), true);
     }
 
-    fn next_failover_step(&self) -> Option<Step> {
+    fn next_failover_step(&self) -> Option<FailoverAction> {
         let state = self.failover.state.lock();
         if state.phase != Phase::WaitsForSync {
             return None;
@@ -181,17 +181,17 @@ impl Replication {
         let State { plan, .. } = &*state;
         if plan.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= clock::steady_ms()) {
             let forced = plan.target.clone().filter(|_| plan.force);
-            return Some(forced.map_or(Step::TimedOut, |(host, port)| Step::Force(host, port)));
+            return Some(forced.map_or(FailoverAction::TimedOut, |(host, port)| FailoverAction::Force(host, port)));
         }
         let end = self.data.log().end();
         let is_synced =
             |replica: &Replica| replica.is_online() && self.confirmed_by(replica.acked_offset) == end;
         let found = self.replicas().into_iter().find(|replica| is_synced(replica) && plan.allows(replica))?;
-        Some(Step::HandOver(found.ip, found.port))
+        Some(FailoverAction::HandOver(found.ip, found.port))
     }
 }
 
-enum Step {
+enum FailoverAction {
     TimedOut,
     /// The replica has all writes.
     HandOver(String, u16),

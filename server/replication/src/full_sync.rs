@@ -17,7 +17,7 @@
 //! (`REPLCONF rdb-only 1`), a new snapshot starts immediately, and no log is retained.
 //!
 //! **Invariant:** while a snapshot is being sent, only the `snapshot` thread writes to the sockets of its replicas.
-//! Before the transfer, each replica's [`Feed`] (its outgoing stream) sends newlines as keepalives. After the transfer,
+//! Before the transfer, each replica's [`ReplicaFeed`] (its outgoing stream) sends newlines as keepalives. After the transfer,
 //! the feed sends the write log.
 
 use crate::Replication;
@@ -28,7 +28,7 @@ use os::{Socket, clock, log, random, write_some};
 use parking_lot::Mutex;
 use persistence::Dialect;
 use persistence::storage::TemporaryFile;
-use session::{Exclusive, Feed, FeedState, Mail};
+use session::{Exclusive, ReplicaFeed, FeedState, Mail};
 use stats::ThreadStats;
 use std::cell::RefCell;
 use std::fs::File;
@@ -94,7 +94,7 @@ impl WaitingReplica {
 
 /// The pending and running full syncs that this node serves to its replicas.
 #[derive(Default)]
-pub struct FullSyncs {
+pub struct FullSyncScheduler {
     /// Replicas for which no snapshot has begun.
     waiting: Mutex<Vec<WaitingReplica>>,
     running: Mutex<Option<RunningSnapshot>>,
@@ -120,7 +120,7 @@ struct RunningSnapshot {
     snapshot_only: bool,
 }
 
-impl FullSyncs {
+impl FullSyncScheduler {
     /// Whether a snapshot for replicas is being created or sent.
     pub fn is_running(&self) -> bool {
         self.running.lock().is_some()
@@ -337,7 +337,7 @@ impl Replication {
 
     /// Returns a client's feed. Searches the feeds rather than the connections, because a connection is detached from
     /// its IO thread while PSYNC runs.
-    fn feed_of(&self, client: u64) -> Option<Arc<Feed>> {
+    fn feed_of(&self, client: u64) -> Option<Arc<ReplicaFeed>> {
         self.feeds.load().iter().find(|feed| feed.client() == client).cloned()
     }
 
@@ -364,7 +364,7 @@ impl Replication {
         // `take` calls `begin` first, and then `send_header` with the offset.
         let send_header = |offset| {
             self.announce(&mut group.borrow_mut(), offset);
-            let mut fanout = Fanout::new(self, group.take());
+            let mut fanout = FanoutWriter::new(self, group.take());
             fanout.write_all(format!("$EOF:{eof_mark}\r\n").as_bytes())?;
             Ok(io::BufWriter::with_capacity(PIECE_BYTES, fanout))
         };
@@ -446,7 +446,7 @@ impl Replication {
                 }
             }
         }
-        let mut fanout = Fanout::new(self, group);
+        let mut fanout = FanoutWriter::new(self, group);
         if fanout.receivers.is_empty() {
             return Ok(());
         }
@@ -464,12 +464,12 @@ fn snapshot_format(kind: SnapshotKind) -> SnapshotFormat {
 }
 
 /// A writer that sends the same data to several replicas. The slowest replica determines the speed.
-struct Fanout<'s> {
+struct FanoutWriter<'s> {
     replication: &'s Arc<Replication>,
-    receivers: Vec<Receiver>,
+    receivers: Vec<ReceivingReplica>,
 }
 
-struct Receiver {
+struct ReceivingReplica {
     replica: WaitingReplica,
     /// How many bytes of the current piece the socket has accepted.
     sent: usize,
@@ -477,18 +477,18 @@ struct Receiver {
     last_progress: Instant,
 }
 
-impl Fanout<'_> {
-    fn new(replication: &Arc<Replication>, group: Vec<WaitingReplica>) -> Fanout<'_> {
+impl FanoutWriter<'_> {
+    fn new(replication: &Arc<Replication>, group: Vec<WaitingReplica>) -> FanoutWriter<'_> {
         let now = clock::monotonic();
         let receivers =
-            group.into_iter().map(|replica| Receiver { replica, sent: 0, last_progress: now }).collect();
-        Fanout { replication, receivers }
+            group.into_iter().map(|replica| ReceivingReplica { replica, sent: 0, last_progress: now }).collect();
+        FanoutWriter { replication, receivers }
     }
 
     /// Gives the sockets back to the feeds, which continue in `state`.
     fn finish(&self, state: FeedState) {
         let _exclusive = self.replication.gate.enter_exclusive();
-        for Receiver { replica, .. } in &self.receivers {
+        for ReceivingReplica { replica, .. } in &self.receivers {
             if let Some(feed) = self.replication.feed_of(replica.client) {
                 feed.set_state(state);
                 self.replication.set_replica_state(replica.client, ReplicaState::Online);
@@ -507,7 +507,7 @@ impl Fanout<'_> {
     }
 }
 
-impl Receiver {
+impl ReceivingReplica {
     /// Sends as much of `piece` as the socket accepts now. Returns false if the replica has disconnected, or has
     /// not accepted data for longer than `timeout` (`repl-timeout`).
     fn send(&mut self, replication: &Replication, piece: &[u8], timeout: Duration) -> bool {
@@ -534,7 +534,7 @@ impl Receiver {
     }
 }
 
-impl Write for Fanout<'_> {
+impl Write for FanoutWriter<'_> {
     /// Blocks until every replica's socket has accepted all of `piece`. Disconnects replicas that fail, and continues
     /// without them. Fails if no replica is left, or if the snapshot is no longer needed.
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {

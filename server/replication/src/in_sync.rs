@@ -9,7 +9,7 @@
 //! In a cluster, the bus state machine decides which replicas to wait for. A standalone master decides by itself.
 
 use crate::Replication;
-use cluster_bus::{ReplicaRoster, ReviewRound, RosterChange, RosterReplica};
+use cluster_bus::{ReplicaRoster, ReviewContext, RosterChange, ReplicaObservation};
 use config::ReplicationMode;
 use os::{clock, log};
 use parking_lot::Mutex;
@@ -178,8 +178,8 @@ impl Replication {
 
     /// Returns the data needed to decide which replicas are in sync: this master's state, and the names and
     /// acknowledged offsets of the online replicas.
-    pub fn round(&self, is_busy: bool) -> (ReviewRound, Vec<(String, u64)>) {
-        let round = ReviewRound {
+    pub fn round(&self, is_busy: bool) -> (ReviewContext, Vec<(String, u64)>) {
+        let round = ReviewContext {
             now_ms: clock::steady_ms(),
             log_end: self.data.log().end(),
             asked_offset: self.in_sync.asked_offset.load(Relaxed),
@@ -207,7 +207,7 @@ impl Replication {
         }
         let roster = roster.get_or_insert_with(|| ReplicaRoster::new([]));
         let (round, acked) = self.round(is_busy);
-        let peer = |(id, offset)| RosterReplica {
+        let peer = |(id, offset)| ReplicaObservation {
             id,
             acked_offset: Some(offset),
             has_answered: true,

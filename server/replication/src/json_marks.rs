@@ -7,7 +7,7 @@
 
 use crate::Replication;
 use os::log;
-use persistence::Fork;
+use persistence::ServerFamily;
 use persistence::json_writers::writer_of_redis;
 use protocol::json_rules::{self, JsonSemantics, JsonWriteOrigin, SemanticsMark};
 use protocol::{ArgVec, Argv};
@@ -21,7 +21,7 @@ pub const READS_JSON_MARKS: &str = "balas-json-marks";
 
 #[derive(Default)]
 pub(crate) struct JsonReaders {
-    /// The number of live [`ValkeyReader`] handles.
+    /// The number of live [`ValkeyReaderGuard`] handles.
     of_valkey: Arc<AtomicUsize>,
     /// One more than the offset of the last write that requires Valkey semantics, or 0 if there is none.
     valkey_only_end: AtomicU64,
@@ -29,9 +29,9 @@ pub(crate) struct JsonReaders {
 
 /// A guard that registers a write log reader other than a replica, such as a migration target, as possibly running
 /// Valkey.
-pub struct ValkeyReader(Arc<AtomicUsize>);
+pub struct ValkeyReaderGuard(Arc<AtomicUsize>);
 
-impl Drop for ValkeyReader {
+impl Drop for ValkeyReaderGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
     }
@@ -57,12 +57,12 @@ impl Replication {
     /// Whether JSON writes must be logged in a form that Valkey replays correctly.
     #[inline]
     pub fn has_valkey_reader(&self) -> bool {
-        self.dialects.json.of_valkey.load(Relaxed) > 0 || self.dialects.has_fork(Fork::Valkey)
+        self.dialects.json.of_valkey.load(Relaxed) > 0 || self.dialects.has_fork(ServerFamily::Valkey)
     }
 
-    pub fn add_valkey_reader(&self) -> ValkeyReader {
+    pub fn add_valkey_reader(&self) -> ValkeyReaderGuard {
         self.dialects.json.of_valkey.fetch_add(1, Relaxed);
-        ValkeyReader(self.dialects.json.of_valkey.clone())
+        ValkeyReaderGuard(self.dialects.json.of_valkey.clone())
     }
 
     /// Returns which server's JSON semantics to assume for the stream of a Redis or Valkey master or migration source.

@@ -33,7 +33,7 @@ mod record_file;
 mod recorder;
 mod recovery;
 mod stream;
-mod watched;
+mod sentinel_monitoring;
 mod replica;
 mod json_marks;
 mod dialects;
@@ -42,7 +42,7 @@ mod master;
 mod target;
 mod failover;
 mod attempt;
-mod own_files;
+mod preserve_files;
 mod master_check;
 mod wire;
 mod transfer;
@@ -53,12 +53,12 @@ mod roll_call;
 pub use backup_pause::BACKUP_PAUSE_MAX_MS;
 pub use failover::FailoverPlan;
 pub use in_sync::CommitRule;
-pub use json_marks::{READS_JSON_MARKS, ValkeyReader};
+pub use json_marks::{READS_JSON_MARKS, ValkeyReaderGuard};
 pub use log_entries::{EntryKind, LogEntry, all_entries};
 pub use master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17};
 pub use replica::{Replica, replica_label};
 pub use target::Master;
-pub use watched::SentinelMonitoring;
+pub use sentinel_monitoring::SentinelMonitoring;
 
 use arc_swap::ArcSwap;
 use config::{Config, Settings};
@@ -67,7 +67,7 @@ use disk::Disk;
 use os::{Tls, clock, log};
 use parking_lot::{Condvar, Mutex};
 use protocol::{Reply, ReplyError};
-use session::{Conn, Feed, Gate, Mail, Mailboxes, Shared, reader};
+use session::{Conn, ReplicaFeed, Gate, Mail, Mailboxes, SharedHandles, reader};
 use stats::{Stats, ThreadStats};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,7 +91,7 @@ pub struct Replication {
     good_replicas: AtomicUsize,
     replicas: ComponentMutex<BTreeMap<u64, Replica>>,
     /// The streams to the replicas. Changed only while `replicas` is locked.
-    feeds: ArcSwap<Vec<Arc<Feed>>>,
+    feeds: ArcSwap<Vec<Arc<ReplicaFeed>>>,
     has_replicas: AtomicBool,
     /// The offset up to which the log has been sent to the replicas.
     sent_offset: AtomicU64,
@@ -122,12 +122,12 @@ pub struct Replication {
     is_in_roll_call: AtomicBool,
     /// See [`SentinelMonitoring::note_login`].
     shares_password: AtomicBool,
-    recorder: recorder::Recorder,
+    recorder: recorder::RestartRecorder,
     in_sync: in_sync::InSyncState,
     dialects: dialects::ReplicaDialects,
     failover: failover::Failover,
-    failovers: Mutex<cluster_bus::Failovers>,
-    full_syncs: full_sync::FullSyncs,
+    failovers: Mutex<cluster_bus::FailoverStats>,
+    full_syncs: full_sync::FullSyncScheduler,
     backup_pause: Mutex<Option<backup_pause::BackupPause>>,
     /// The Unix time of the newest backup that `balas backup` has reported to this process.
     last_backup_ms: Mutex<Option<i64>>,
@@ -155,19 +155,19 @@ pub enum LinkState {
 
 impl Replication {
     reader!(failover: &failover::Failover);
-    reader!(full_syncs: &full_sync::FullSyncs);
+    reader!(full_syncs: &full_sync::FullSyncScheduler);
     reader!(atomic good_replicas: usize);
     reader!(atomic link: u64);
     reader!(atomic master_io_ms: i64);
     reader!(atomic unapplied_bytes: u64);
     reader!(atomic link_down_since_ms: i64);
 
-    pub fn new(shared: &Shared, data: Arc<Dataset>, disk: Arc<Disk>, tls: Arc<Tls>) -> Replication {
-        let recorder = recorder::Recorder::open(&shared.config);
+    pub fn new(shared: &SharedHandles, data: Arc<Dataset>, disk: Arc<Disk>, tls: Arc<Tls>) -> Replication {
+        let recorder = recorder::RestartRecorder::open(&shared.config);
         let settings = shared.config.settings_shared();
         let configured = settings.replicaof.as_ref().map(|(host, port)| sentinel::Address::new(host, *port));
         Replication {
-            watched: watched::new_watch(&shared.config, recorder.saved_rules()).map(Mutex::new),
+            watched: sentinel_monitoring::new_watch(&shared.config, recorder.saved_rules()).map(Mutex::new),
             data,
             config: shared.config.clone(),
             stats: shared.stats.clone(),
@@ -287,7 +287,7 @@ impl Replication {
     fn change_feeds(
         &self,
         replicas: &OrderedGuard<'_, BTreeMap<u64, Replica>>,
-        change: impl FnOnce(&mut Vec<Arc<Feed>>),
+        change: impl FnOnce(&mut Vec<Arc<ReplicaFeed>>),
     ) {
         let mut feeds = Vec::clone(&self.feeds.load());
         change(&mut feeds);

@@ -2,7 +2,7 @@
 
 use crate::attempt::{LinkAttempt, sync_error};
 use crate::master_check::{
-    CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, MasterCheck, PERSISTS_NOTHING, READS_RDB_17,
+    CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, MasterCheckResult, PERSISTS_NOTHING, READS_RDB_17,
 };
 use crate::payload::{MARK_LEN, SnapshotFileError};
 use crate::target::{Master, SyncConsent};
@@ -11,7 +11,7 @@ use crate::wire::keeping_alive;
 use crate::{LinkState, Replication, SentinelMonitoring};
 use config::{Settings, strerror};
 use os::{clock, log, supervised};
-use peers::Peer;
+use peers::PeerConnection;
 use protocol::json_rules::JsonWriteOrigin;
 use protocol::lineage::Lineage;
 use session::{Conn, Mail, Session};
@@ -96,7 +96,7 @@ enum PsyncReply {
 }
 
 /// Tells a master the address at which this node can be reached.
-pub(crate) fn announce_address(wire: &mut Peer<'_>, settings: &Settings) -> io::Result<()> {
+pub(crate) fn announce_address(wire: &mut PeerConnection<'_>, settings: &Settings) -> io::Result<()> {
     let port = match settings.replica_announce_port {
         0 if settings.tls.replication && settings.tls.port != 0 => settings.tls.port,
         0 => settings.port,
@@ -194,13 +194,13 @@ impl LinkAttempt<'_> {
     }
 
     /// Checks that the server is the expected master, and that its dataset may replace this node's.
-    fn check_master(&self, wire: &mut Peer<'_>, is_balas: bool) -> io::Result<MasterCheck> {
+    fn check_master(&self, wire: &mut PeerConnection<'_>, is_balas: bool) -> io::Result<MasterCheckResult> {
         let data = &self.replication.data;
         // Take exclusive access to wait for running commands: the transaction that changed the master or killed the
         // link may still be appending to the log.
         let exclusive = self.enter_exclusive()?;
         if self.replication.failover.asks_target() {
-            return Ok(MasterCheck::Acceptable(Lineage::default()));
+            return Ok(MasterCheckResult::Acceptable(Lineage::default()));
         }
         data.drop_unused_id(exclusive.proof());
         drop(exclusive);
@@ -208,7 +208,7 @@ impl LinkAttempt<'_> {
     }
 
     /// Performs the replication handshake. Returns whether the master is Balas, and whether it is Valkey.
-    fn handshake(&self, wire: &mut Peer<'_>) -> io::Result<(bool, bool)> {
+    fn handshake(&self, wire: &mut PeerConnection<'_>) -> io::Result<(bool, bool)> {
         let settings = self.replication.settings();
         let pong = wire.ask(&[b"PING"])?;
         // Accept authentication errors, because AUTH has not been sent yet.
@@ -246,7 +246,7 @@ impl LinkAttempt<'_> {
         Ok((is_balas, is_valkey))
     }
 
-    fn psync(&self, wire: &mut Peer<'_>) -> io::Result<PsyncReply> {
+    fn psync(&self, wire: &mut PeerConnection<'_>) -> io::Result<PsyncReply> {
         let data = &self.replication.data;
         let (replid, offset) = if data.history().is_unknown() {
             self.check_disk()?;
@@ -300,7 +300,7 @@ impl LinkAttempt<'_> {
 
     /// Handles a partial resync. If the master has a new replication ID, disconnects this node's own replicas, so that
     /// they learn the ID before they receive new data.
-    fn continue_history(&self, replid: Option<String>, verdict: &MasterCheck) -> io::Result<()> {
+    fn continue_history(&self, replid: Option<String>, verdict: &MasterCheckResult) -> io::Result<()> {
         let master = self.master.name();
         log::event!(
             Notice,
@@ -328,17 +328,17 @@ impl LinkAttempt<'_> {
     }
 
     /// Adopts the master's lineage (its sequence of replication IDs) after a sync.
-    pub(crate) fn adopt_lineage(&self, verdict: &MasterCheck) {
+    pub(crate) fn adopt_lineage(&self, verdict: &MasterCheckResult) {
         let history = self.replication.data.history();
         match verdict {
-            MasterCheck::Acceptable(lineage) => history.adopt(lineage),
-            MasterCheck::Unknown => history.settle(),
+            MasterCheckResult::Acceptable(lineage) => history.adopt(lineage),
+            MasterCheckResult::Unknown => history.settle(),
         }
         self.replication.note_synchronized(verdict.lineage());
     }
 
     /// Gives the connection to IO thread 0, which applies the stream.
-    fn hand_over(&self, wire: Peer<'_>, mut leftover: Vec<u8>, writer: JsonWriteOrigin) -> io::Result<()> {
+    fn hand_over(&self, wire: PeerConnection<'_>, mut leftover: Vec<u8>, writer: JsonWriteOrigin) -> io::Result<()> {
         let replication = self.replication;
         let Master { host, port, .. } = &self.master;
         let (socket, unread) = wire.into_parts();

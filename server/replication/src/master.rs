@@ -5,11 +5,11 @@ use crate::replica::{Replica, ReplicaState, STOP_MARK, announced_ip, replica_lab
 use crate::{Replication, SentinelMonitoring};
 use disk::Recipient;
 use os::{Socket, clock, log};
-use session::{Conn, ConnRequest, Feed, FeedState, Mail, ReplicaHandshake};
+use session::{Conn, ConnRequest, ReplicaFeed, FeedState, Mail, ReplicaHandshake};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use threads::ExclusiveProof;
-use write_log::{Backlog, Cursor, WriteLog};
+use write_log::{BacklogState, Cursor, WriteLog};
 
 impl Replication {
     /// Handles the part of PSYNC, SYNC and REPLCONF that needs the connection.
@@ -99,7 +99,7 @@ impl Replication {
             knows_stop_mark: handshake.knows_stop_mark,
             ignores_json_marks: crate::json_marks::ignores_marks(&handshake),
         };
-        let feed = Arc::new(Feed::new(conn.session().id(), socket, cursor));
+        let feed = Arc::new(ReplicaFeed::new(conn.session().id(), socket, cursor));
         let dialect = replica.dialect;
         let mut replicas = self.replicas.lock();
         replicas.insert(feed.client(), replica);
@@ -145,7 +145,7 @@ impl Replication {
         // Block changes to the role and the replica list, then check again.
         let _unchanged = (self.gate.enter_background(), self.replicas.lock());
         if is_unused() {
-            self.data.log().set_backlog(Backlog::Absent);
+            self.data.log().set_backlog(BacklogState::Absent);
             log::notice(&format!(
                 "Replication backlog freed after {ttl_seconds} seconds without connected replicas."
             ));

@@ -22,7 +22,7 @@ use crate::attempt::{LinkAttempt, sync_error};
 use crate::recorder::OBJECTION_MS;
 use crate::target::{Master, SyncConsent};
 use os::log;
-use peers::Peer;
+use peers::PeerConnection;
 use protocol::lineage::{FileOrigin, Lineage, Term};
 use std::io::{self, Read};
 use std::sync::atomic::Ordering;
@@ -42,7 +42,7 @@ const REPLY_MAX: u64 = 64 * 1024;
 
 /// The result of checking the master's dataset before PSYNC.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum MasterCheck {
+pub(crate) enum MasterCheckResult {
     /// The master's dataset may replace this node's. The lineage is empty if the master did not report one.
     Acceptable(Lineage),
     /// The check was inconclusive. The master's dataset is acceptable only if it has keys or continues this node's
@@ -50,14 +50,14 @@ pub(crate) enum MasterCheck {
     Unknown,
 }
 
-impl MasterCheck {
+impl MasterCheckResult {
     /// Returns the lineage of the master, which is empty if it is unknown.
     pub(crate) fn lineage(&self) -> &Lineage {
         static UNKNOWN: Lineage =
             Lineage { terms: Vec::new(), has_keys: false, start: FileOrigin::Own, is_blank: false };
         match self {
-            MasterCheck::Acceptable(lineage) => lineage,
-            MasterCheck::Unknown => &UNKNOWN,
+            MasterCheckResult::Acceptable(lineage) => lineage,
+            MasterCheckResult::Unknown => &UNKNOWN,
         }
     }
 }
@@ -109,7 +109,7 @@ impl Replication {
     fn can_take_over(&self) -> bool {
         let settings = self.settings();
         match settings.cluster_enabled {
-            true => settings.cluster_replica_no_failover != config::NoFailover::Yes,
+            true => settings.cluster_replica_no_failover != config::NoFailoverMode::Yes,
             false => self.restart_rules().is_some_and(|rules| rules.keeps_data),
         }
     }
@@ -118,7 +118,7 @@ impl Replication {
 impl LinkAttempt<'_> {
     /// Checks a Balas master. If this node is ahead only by pings, it rewinds its log so that a partial resync is
     /// possible.
-    pub(crate) fn check_balas(&self, wire: &mut Peer<'_>) -> io::Result<MasterCheck> {
+    pub(crate) fn check_balas(&self, wire: &mut PeerConnection<'_>) -> io::Result<MasterCheckResult> {
         let replid = self.replication.data.history().ids().replid;
         let reply = wire.ask(&[b"REPLCONF", b"history", replid.as_bytes()])?;
         let words: Vec<&str> = reply.strip_prefix('+').unwrap_or_default().splitn(4, ' ').collect();
@@ -133,16 +133,16 @@ impl LinkAttempt<'_> {
         let left_at = left_at.parse().ok();
         left_at.map_or(Ok(()), |offset| self.go_back_to(offset))?;
         match rest.first().and_then(|text| Lineage::parse(text)) {
-            Some(lineage) => self.decide(&lineage, "").map(|()| MasterCheck::Acceptable(lineage)),
+            Some(lineage) => self.decide(&lineage, "").map(|()| MasterCheckResult::Acceptable(lineage)),
             None => {
                 let lineage = lineage_of_format_3(replid, loss, left_at);
-                self.decide(&lineage, "").map(|()| MasterCheck::Acceptable(Lineage::default()))
+                self.decide(&lineage, "").map(|()| MasterCheckResult::Acceptable(Lineage::default()))
             }
         }
     }
 
     /// Checks a Redis or Valkey master, as far as the replication user's permissions allow.
-    pub(crate) fn check_other(&self, wire: &mut Peer<'_>) -> io::Result<MasterCheck> {
+    pub(crate) fn check_other(&self, wire: &mut PeerConnection<'_>) -> io::Result<MasterCheckResult> {
         if self.master.node_id.is_some()
             && let Some(id) = self.inquire(wire, "CLUSTER MYID")?
         {
@@ -155,17 +155,17 @@ impl LinkAttempt<'_> {
             let info = self.inquire(wire, "INFO")?;
             match info.and_then(|info| self.lineage_in(&info)) {
                 Some((lineage, replid)) => self.decide(&lineage, &replid)?,
-                None => return Ok(MasterCheck::Unknown),
+                None => return Ok(MasterCheckResult::Unknown),
             }
         }
-        Ok(MasterCheck::Acceptable(Lineage::default()))
+        Ok(MasterCheckResult::Acceptable(Lineage::default()))
     }
 
     /// Returns the master's current offset, if it is available.
     pub(crate) fn master_offset(
         &self,
-        wire: &mut Peer<'_>,
-        verdict: &MasterCheck,
+        wire: &mut PeerConnection<'_>,
+        verdict: &MasterCheckResult,
     ) -> io::Result<Option<u64>> {
         if let Some(term) = verdict.lineage().terms.last() {
             return Ok(Some(term.end));
@@ -206,7 +206,7 @@ impl LinkAttempt<'_> {
         Some((lineage, replid.to_owned()))
     }
 
-    /// Decides whether to accept a full sync's snapshot when the earlier check returned [`MasterCheck::Unknown`].
+    /// Decides whether to accept a full sync's snapshot when the earlier check returned [`MasterCheckResult::Unknown`].
     /// `has_keys` is false if the snapshot is known to be empty.
     pub(crate) fn check_snapshot(&self, replid: &str, offset: u64, has_keys: bool) -> io::Result<()> {
         let is_lost = self.was_refused(replid) || !has_keys && self.is_new_history(replid, offset, true);
@@ -287,7 +287,7 @@ impl LinkAttempt<'_> {
 
     /// Sends a command to the master and returns the bulk string reply, or the error line if cluster support is
     /// disabled there. Returns `None` if the master rejects the command, in which case it is not sent again.
-    fn inquire(&self, wire: &mut Peer<'_>, command: &'static str) -> io::Result<Option<String>> {
+    fn inquire(&self, wire: &mut PeerConnection<'_>, command: &'static str) -> io::Result<Option<String>> {
         if self.lock_target()?.denied.contains(&command) {
             return Ok(None);
         }

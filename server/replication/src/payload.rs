@@ -1,7 +1,7 @@
 //! Reads the bytes of the master's snapshot from the connection.
 
 use config::strerror;
-use peers::Peer;
+use peers::PeerConnection;
 use persistence::storage::TemporaryFile;
 use std::io::{self, BufRead, Read, Write};
 
@@ -57,7 +57,7 @@ impl<R: Read> Read for PrefixHookReader<'_, R> {
     }
 }
 
-pub(crate) fn receive_exactly(wire: &mut Peer<'_>, file: &mut TemporaryFile, len: u64) -> io::Result<u64> {
+pub(crate) fn receive_exactly(wire: &mut PeerConnection<'_>, file: &mut TemporaryFile, len: u64) -> io::Result<u64> {
     let mut left = len;
     while left > 0 {
         let bytes = peek(wire)?;
@@ -71,7 +71,7 @@ pub(crate) fn receive_exactly(wire: &mut Peer<'_>, file: &mut TemporaryFile, len
 
 /// Copies the snapshot to `file`, up to the EOF marker, and returns its size in bytes. Any bytes after the marker stay
 /// in the reader.
-pub(crate) fn receive_until(wire: &mut Peer<'_>, file: &mut TemporaryFile, mark: &[u8]) -> io::Result<u64> {
+pub(crate) fn receive_until(wire: &mut PeerConnection<'_>, file: &mut TemporaryFile, mark: &[u8]) -> io::Result<u64> {
     let mut window = Vec::with_capacity(128 * 1024);
     let mut written = 0;
     loop {
@@ -93,6 +93,6 @@ pub(crate) fn receive_until(wire: &mut Peer<'_>, file: &mut TemporaryFile, mark:
 }
 
 /// Returns the next bytes without consuming them. Fails on EOF.
-fn peek<'w>(wire: &'w mut Peer<'_>) -> io::Result<&'w [u8]> {
+fn peek<'w>(wire: &'w mut PeerConnection<'_>) -> io::Result<&'w [u8]> {
     Some(wire.input.fill_buf()?).filter(|bytes| !bytes.is_empty()).ok_or(io::ErrorKind::UnexpectedEof.into())
 }

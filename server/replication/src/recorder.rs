@@ -42,7 +42,7 @@ pub(crate) struct LoadedFiles {
     pub have_new_writes: bool,
 }
 
-pub(crate) struct Recorder {
+pub(crate) struct RestartRecorder {
     /// The previous process's record.
     pub(crate) last: RestartRecord,
     /// The record file, locked during each update. `None` once the shutdown has been recorded.
@@ -85,8 +85,8 @@ struct RecorderState {
     sync_file: Option<String>,
 }
 
-impl Recorder {
-    pub(crate) fn open(config: &Config) -> Recorder {
+impl RestartRecorder {
+    pub(crate) fn open(config: &Config) -> RestartRecorder {
         let settings = config.settings_shared();
         let (file, mut last) =
             if config.is_sentinel { Default::default() } else { RecordFile::open(&settings) };
@@ -108,7 +108,7 @@ impl Recorder {
         let says_intact = AtomicBool::new(last.is_intact);
         let has_intact_files = AtomicBool::new(false);
         let file = Mutex::new(Some(file));
-        Recorder { last, file, notes, says_intact, has_intact_files, bell: WakeSignal::default() }
+        RestartRecorder { last, file, notes, says_intact, has_intact_files, bell: WakeSignal::default() }
     }
 
     pub(crate) fn saved_rules(&self) -> Option<RestartRules> {

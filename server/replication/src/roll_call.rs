@@ -16,7 +16,7 @@
 
 use crate::link::announce_address;
 use crate::{Replication, SentinelMonitoring};
-use peers::{Peer, Route};
+use peers::{PeerConnection, ConnectOptions};
 use sentinel::Address;
 use std::io;
 use std::sync::Arc;
@@ -63,8 +63,8 @@ impl Replication {
         }
         let settings = self.settings();
         let socket =
-            Route::to_node(&peer.host, peer.port, &settings).connect(&settings, &self.tls, &TIMEOUT)?;
-        let mut wire = Peer::new(socket, &TIMEOUT);
+            ConnectOptions::to_node(&peer.host, peer.port, &settings).connect(&settings, &self.tls, &TIMEOUT)?;
+        let mut wire = PeerConnection::new(socket, &TIMEOUT);
         if wire.log_in(&settings)?.is_none() {
             announce_address(&mut wire, &settings)?;
             let replids = if is_own { OWN_MASTER.to_owned() } else { self.known_replids().join(",") };

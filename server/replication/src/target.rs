@@ -6,7 +6,7 @@ use crate::recorder::LoadedFiles;
 use crate::recovery::RecoveryState;
 use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
-use cluster_bus::{DatasetOrigin, Failover, Failovers, MasterLink};
+use cluster_bus::{DatasetOrigin, FailoverTiming, FailoverStats, MasterLinkState};
 use os::{clock, log};
 use sentinel::Address;
 use session::{Conn, ExclusiveAccess};
@@ -241,18 +241,18 @@ impl Replication {
     }
 
     /// Returns the state of the link for elections.
-    pub fn master_link(&self) -> MasterLink {
+    pub fn master_link(&self) -> MasterLinkState {
         // Convert timestamps to the stable wall clock, which the cluster bus state machine uses.
         let wall_ms = |steady_ms: i64| clock::stable_wall_ms() - (clock::steady_ms() - steady_ms);
         // Count downtime from the last received data, because a slow command can delay the detection of a disconnect.
         let last_data_ms = wall_ms(self.master_io_ms.load(Ordering::Relaxed));
         if !self.is_replica() || !self.ever_synced.load(Ordering::Relaxed) {
-            MasterLink::Never
+            MasterLinkState::Never
         } else if self.is_link_up() {
-            MasterLink::Up { last_interaction_ms: last_data_ms }
+            MasterLinkState::Up { last_interaction_ms: last_data_ms }
         } else {
             let down_ms = wall_ms(self.link_down_since_ms.load(Ordering::Relaxed));
-            MasterLink::Down { since_ms: down_ms.min(last_data_ms) }
+            MasterLinkState::Down { since_ms: down_ms.min(last_data_ms) }
         }
     }
 
@@ -454,12 +454,12 @@ impl Replication {
             if self.is_link_up() { 0 } else { now_ms - self.link_down_since_ms.load(Ordering::Relaxed) };
         self.failovers
             .lock()
-            .add(Failover { took_ms: down_ms.max(overdue_ms), ended_unix_ms: clock::now_ms() });
+            .add(FailoverTiming { took_ms: down_ms.max(overdue_ms), ended_unix_ms: clock::now_ms() });
     }
 
     /// Returns statistics about the failovers that promoted this node. In a cluster, the bus has more accurate
     /// durations.
-    pub fn failovers(&self) -> Failovers {
+    pub fn failovers(&self) -> FailoverStats {
         *self.failovers.lock()
     }
 

@@ -12,15 +12,15 @@
 
 use crate::Replication;
 use crate::attempt::{LinkAttempt, sync_error};
-use crate::master_check::MasterCheck;
+use crate::master_check::MasterCheckResult;
 use crate::payload::{MARK_LEN, PrefixHookReader, SnapshotFileError, receive_exactly, receive_until};
 use crate::target::SyncConsent;
 use crate::wire::keeping_alive;
 use config::{DisklessLoad, strerror};
 use disk::{LoadError, RdbMetadata, StagedDataset};
 use os::{log, memory, random, supervised};
-use peers::Peer;
-use persistence::index_catalog::{Catalog, Kind};
+use peers::PeerConnection;
+use persistence::index_catalog::{Catalog, RecordKind};
 use persistence::storage::{TemporaryFile, sync_dir};
 use scripting::LibrarySet;
 use session::Exclusive;
@@ -65,7 +65,7 @@ impl Replication {
 pub(crate) struct FullSync {
     /// The snapshot's replication ID and offset. `None` after SYNC, because only the reply to PSYNC includes them.
     pub position: Option<(String, u64)>,
-    pub verdict: MasterCheck,
+    pub verdict: MasterCheckResult,
     pub is_balas: bool,
     /// The search indexes of this node before the transfer.
     pub own_indexes: Catalog,
@@ -79,9 +79,9 @@ enum PayloadEnd {
 
 impl LinkAttempt<'_> {
     /// Replaces the dataset with the master's. Returns bytes of the stream that were read after the snapshot.
-    pub(crate) fn transfer(&self, wire: &mut Peer<'_>, sync: &FullSync) -> io::Result<Vec<u8>> {
+    pub(crate) fn transfer(&self, wire: &mut PeerConnection<'_>, sync: &FullSync) -> io::Result<Vec<u8>> {
         self.check_keys(sync, true)?;
-        if sync.verdict != MasterCheck::Unknown {
+        if sync.verdict != MasterCheckResult::Unknown {
             self.lock_target()?.was_in_sync = false;
         }
         let directly = self.loads_directly();
@@ -104,7 +104,7 @@ impl LinkAttempt<'_> {
     /// Fails if the snapshot shows that the master has lost its data.
     fn check_keys(&self, sync: &FullSync, has_keys: bool) -> io::Result<()> {
         match &sync.position {
-            Some((replid, offset)) if sync.verdict == MasterCheck::Unknown => {
+            Some((replid, offset)) if sync.verdict == MasterCheckResult::Unknown => {
                 self.check_snapshot(replid, *offset, has_keys)
             }
             _ => Ok(()),
@@ -153,7 +153,7 @@ impl LinkAttempt<'_> {
 
     /// Reads the transfer header, which contains either the snapshot's length or its EOF marker. `destination` is used
     /// only in log messages.
-    fn payload_end(&self, wire: &mut Peer<'_>, destination: &str) -> io::Result<PayloadEnd> {
+    fn payload_end(&self, wire: &mut PeerConnection<'_>, destination: &str) -> io::Result<PayloadEnd> {
         let head = wire.line()?;
         if let Some(error) = head.strip_prefix('-') {
             return Err(sync_error(format!("MASTER aborted replication with an error: {error}")));
@@ -181,7 +181,7 @@ impl LinkAttempt<'_> {
     }
 
     /// Reads the snapshot into a file. The old dataset stays valid meanwhile.
-    fn receive(&self, wire: &mut Peer<'_>, payload_end: PayloadEnd) -> io::Result<TemporaryFile> {
+    fn receive(&self, wire: &mut PeerConnection<'_>, payload_end: PayloadEnd) -> io::Result<TemporaryFile> {
         let mut file = self.replication.create_received_file()?;
         let len = match payload_end {
             PayloadEnd::Marker(mark) => receive_until(wire, &mut file, &mark)?,
@@ -288,7 +288,7 @@ impl LinkAttempt<'_> {
     /// replication stream that were read past the snapshot.
     fn load_stream(
         &self,
-        wire: &mut Peer<'_>,
+        wire: &mut PeerConnection<'_>,
         payload_end: PayloadEnd,
         sync: &FullSync,
     ) -> io::Result<Vec<u8>> {
@@ -351,7 +351,7 @@ impl LinkAttempt<'_> {
 
     pub(crate) fn report_lost_indexes(&self, sync: &FullSync) {
         let set = self.replication.data.indexes().current();
-        for (name, _) in sync.own_indexes.iter(Kind::Index).filter(|(name, _)| set.get(name).is_none()) {
+        for (name, _) in sync.own_indexes.iter(RecordKind::Index).filter(|(name, _)| set.get(name).is_none()) {
             let name = String::from_utf8_lossy(name);
             log::warning(&format!(
                 "The full synchronization has removed the search index '{}'",
@@ -396,7 +396,7 @@ impl LinkAttempt<'_> {
 /// Loads a snapshot from the connection into a new keyspace. Also returns the bytes that were read after it.
 fn read_staged(
     attempt: &LinkAttempt<'_>,
-    wire: &mut Peer<'_>,
+    wire: &mut PeerConnection<'_>,
     payload_end: &PayloadEnd,
     after_head: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<(StagedDataset, RdbMetadata, Vec<u8>)> {

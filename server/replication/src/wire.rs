@@ -2,7 +2,7 @@
 
 use crate::attempt::LinkAttempt;
 use parking_lot::Mutex;
-use peers::{Peer, Route, TimeoutPolicy};
+use peers::{PeerConnection, ConnectOptions, TimeoutPolicy};
 use std::io::{self, Write};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl LinkAttempt<'_> {
     ///
     /// A DNS lookup cannot be interrupted, so the connection is made on a helper thread, which is abandoned if the
     /// master changes.
-    pub(crate) fn connect(&self) -> io::Result<Peer<'_>> {
+    pub(crate) fn connect(&self) -> io::Result<PeerConnection<'_>> {
         let result = Arc::new(Mutex::new(None));
         let replication = self.replication.clone();
         let master = self.master.clone();
@@ -38,7 +38,7 @@ impl LinkAttempt<'_> {
         let settings = replication.settings();
         std::thread::Builder::new().name("connect".into()).spawn(move || {
             let attempt = LinkAttempt { replication: &replication, generation, master, stats };
-            let route = Route::to_node(&attempt.master.host, attempt.master.port, &settings);
+            let route = ConnectOptions::to_node(&attempt.master.host, attempt.master.port, &settings);
             let socket = route.connect(&settings, &replication.tls, &attempt);
             let _target = replication.target.lock();
             *done.lock() = Some(socket);
@@ -47,7 +47,7 @@ impl LinkAttempt<'_> {
         loop {
             let mut target = self.lock_target()?;
             if let Some(socket) = result.lock().take() {
-                return Ok(Peer::new(socket?, self));
+                return Ok(PeerConnection::new(socket?, self));
             }
             target.wait(&self.replication.target_changed);
         }
@@ -57,8 +57,8 @@ impl LinkAttempt<'_> {
 /// Runs `load` while sending keepalives to the master. They are needed because the master's timeout starts as soon as
 /// it has written the whole snapshot to its socket, which can be long before this node finishes loading.
 pub(crate) fn keeping_alive<T>(
-    wire: &mut Peer<'_>,
-    load: impl FnOnce(&mut Peer<'_>) -> io::Result<T>,
+    wire: &mut PeerConnection<'_>,
+    load: impl FnOnce(&mut PeerConnection<'_>) -> io::Result<T>,
 ) -> io::Result<T> {
     let mut socket = wire.socket().duplicate()?;
     std::thread::scope(|scope| {

@@ -2,7 +2,7 @@
 //! own copy of a script.
 
 use crate::flags::{self, ScriptFlags};
-use crate::{KeyReach, names_search_command};
+use crate::{KeyAccessScope, names_search_command};
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use sha1::{Digest, Sha1};
@@ -58,7 +58,7 @@ pub struct Script {
     /// Whether the script may call a search command. See [`names_search_command`].
     pub may_search: bool,
     /// The keys that the script can access. Set when it is first compiled.
-    pub(crate) reach: OnceLock<KeyReach>,
+    pub(crate) reach: OnceLock<KeyAccessScope>,
     /// A logical timestamp for LRU eviction, or 0 if the script was never evictable.
     last_use: AtomicU64,
 }
@@ -72,8 +72,8 @@ impl Script {
     }
 
     #[inline]
-    pub fn reach(&self) -> KeyReach {
-        self.reach.get().copied().unwrap_or(KeyReach::Everything)
+    pub fn reach(&self) -> KeyAccessScope {
+        self.reach.get().copied().unwrap_or(KeyAccessScope::Everything)
     }
 
     pub fn code(&self) -> &[u8] {

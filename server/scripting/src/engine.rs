@@ -1,6 +1,6 @@
 //! The interfaces between the interpreter and the rest of the server.
 
-use crate::Scripts;
+use crate::ScriptingState;
 use crate::cache::Script;
 use crate::libraries::{FunctionSpec, Library};
 use crate::lua::Interpreter;
@@ -21,30 +21,30 @@ pub enum RunResult {
 }
 
 /// The code to run, with KEYS and ARGV.
-pub struct Job<'a> {
-    pub code: Code<'a>,
+pub struct ScriptInvocation<'a> {
+    pub code: Callable<'a>,
     pub keys: Argv<'a>,
     pub args: Argv<'a>,
 }
 
 #[derive(Clone, Copy)]
-pub enum Code<'a> {
+pub enum Callable<'a> {
     Script(&'a Arc<Script>),
     Function(&'a Arc<Library>, &'a [u8]),
 }
 
-impl<'a> Code<'a> {
+impl<'a> Callable<'a> {
     /// Returns the SHA1 of a script or the name of a function.
     pub fn name(self) -> &'a [u8] {
         match self {
-            Code::Script(script) => script.sha.as_bytes(),
-            Code::Function(_, name) => name,
+            Callable::Script(script) => script.sha.as_bytes(),
+            Callable::Function(_, name) => name,
         }
     }
 }
 
 /// The result of running a library's code.
-pub struct LoadedCode {
+pub struct LoadedLibrary {
     pub functions: Vec<FunctionSpec>,
     /// See [`Library::keeps_state`].
     pub keeps_state: bool,
@@ -103,7 +103,7 @@ thread_local! {
 }
 
 /// Calls `f` with this thread's interpreter, which is created when it is first needed.
-pub fn with<R>(scripts: &Scripts, f: impl FnOnce(&mut Interpreter) -> R) -> R {
+pub fn with<R>(scripts: &ScriptingState, f: impl FnOnce(&mut Interpreter) -> R) -> R {
     let mut engine = ENGINE.take().unwrap_or_default();
     engine.catch_up(scripts);
     let result = f(&mut engine);

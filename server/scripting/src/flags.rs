@@ -61,7 +61,7 @@ pub fn flags_of_script(body: &[u8]) -> Result<(ScriptFlags, usize), Vec<u8>> {
 
 /// The first line of a library.
 #[derive(Debug)]
-pub(crate) struct LibraryHead<'a> {
+pub(crate) struct LibraryShebang<'a> {
     pub engine: Vec<u8>,
     pub name: Vec<u8>,
     /// The code after the shebang, starting with the line feed that ends the shebang line.
@@ -69,7 +69,7 @@ pub(crate) struct LibraryHead<'a> {
 }
 
 /// Parses the first line of a library, `#!<engine> name=<name>`.
-pub(crate) fn of_library(body: &[u8]) -> Result<LibraryHead<'_>, Vec<u8>> {
+pub(crate) fn of_library(body: &[u8]) -> Result<LibraryShebang<'_>, Vec<u8>> {
     if !body.starts_with(b"#!") {
         return Err(b"Missing library metadata".to_vec());
     }
@@ -89,7 +89,7 @@ pub(crate) fn of_library(body: &[u8]) -> Result<LibraryHead<'_>, Vec<u8>> {
     }
     let name = name.ok_or_else(|| b"Library name was not given".to_vec())?;
     let engine = engine.get(2..).unwrap_or_default().to_vec();
-    Ok(LibraryHead { engine, name, code: &body[len..] })
+    Ok(LibraryShebang { engine, name, code: &body[len..] })
 }
 
 /// Validates a library or function name. As in Redis, the error mentions library names in both cases.

@@ -6,7 +6,7 @@
 //!                            └──── check, lock, call ◀───────────┘
 //! ```
 //!
-//! Start with [`Scripts`], which all threads share: it holds the script cache and the function libraries. Each thread
+//! Start with [`ScriptingState`], which all threads share: it holds the script cache and the function libraries. Each thread
 //! that serves clients has its own interpreter, and compiles the scripts that it runs.
 //!
 //! **Invariant:** only `lua/` depends on Lua. The rest of the server uses the interpreter through
@@ -22,22 +22,22 @@ mod lua;
 pub use cache::{Retention, Script, Sha};
 pub use flags::{ScriptFlags, flags_of_script};
 pub use libraries::{LIBRARY_LOAD_TIMEOUT_MS, Library, LibrarySet};
-pub use lua::reach::{KeyReach, UNBOUNDED, names_search_command};
+pub use lua::key_access::{KeyAccessScope, UNBOUNDED, names_search_command};
 
 use cache::ScriptCache;
-use libraries::Libraries;
+use libraries::LibraryRegistry;
 use std::sync::Arc;
 
 /// The scripting state shared by all threads.
 #[derive(Default)]
-pub struct Scripts {
+pub struct ScriptingState {
     pub cache: ScriptCache,
-    pub libraries: Libraries,
+    pub libraries: LibraryRegistry,
     cjson_of_scripts: lua::cjson::SharedCjsonSettings,
     cjson_of_functions: lua::cjson::SharedCjsonSettings,
 }
 
-impl Scripts {
+impl ScriptingState {
     /// SCRIPT FLUSH: removes all scripts, and resets their cjson settings.
     pub fn flush(&self) {
         self.cache.flush();

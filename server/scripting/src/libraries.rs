@@ -1,7 +1,7 @@
 //! Function libraries and the functions that they register.
 
 use crate::flags::{self, ScriptFlags};
-use crate::{KeyReach, Scripts, engine, names_search_command};
+use crate::{KeyAccessScope, ScriptingState, engine, names_search_command};
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ pub struct FunctionSpec {
     pub name: Vec<u8>,
     pub description: Option<Vec<u8>>,
     pub flags: ScriptFlags,
-    pub reach: KeyReach,
+    pub reach: KeyAccessScope,
 }
 
 pub struct Library {
@@ -115,14 +115,14 @@ impl LibrarySet {
 }
 
 #[derive(Default)]
-pub struct Libraries {
+pub struct LibraryRegistry {
     set: RwLock<Arc<LibrarySet>>,
     /// Incremented by each change. Threads then drop the libraries that have been removed.
     epoch: AtomicU64,
     next_id: AtomicU64,
 }
 
-impl Libraries {
+impl LibraryRegistry {
     pub fn current(&self) -> Arc<LibrarySet> {
         self.set.read().clone()
     }
@@ -161,7 +161,7 @@ impl Libraries {
     }
 }
 
-impl Scripts {
+impl ScriptingState {
     /// Runs a library's code for at most `timeout_ms`, and adds the library to `set`. Returns the library's name.
     pub fn load_library(
         &self,
@@ -174,7 +174,7 @@ impl Scripts {
         set.add(library.clone(), replace).map(|()| library.name.clone())
     }
 
-    /// Like [`Scripts::load_library`], for the current set.
+    /// Like [`ScriptingState::load_library`], for the current set.
     pub fn install_library(
         &self,
         sole: &SoleAccess<'_>,
@@ -201,7 +201,7 @@ impl Scripts {
         if !replace && set.libraries.contains_key(&head.name) {
             return Err([b"Library '", &head.name[..], b"' already exists"].concat());
         }
-        let engine::LoadedCode { functions, keeps_state } =
+        let engine::LoadedLibrary { functions, keeps_state } =
             engine::with(self, |engine| engine.load(head.code, timeout_ms))?;
         if functions.is_empty() {
             return Err(b"No functions registered".to_vec());

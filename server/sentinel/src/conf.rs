@@ -81,7 +81,7 @@ impl fmt::Display for ConfErrorKind {
 impl std::error::Error for ConfErrorKind {}
 
 /// A directive that applies to all masters: `sentinel NAME VALUE`.
-struct GlobalRow {
+struct GlobalDirective {
     name: &'static str,
     description: &'static str,
     read: fn(&mut GlobalOptions, &str) -> Result<(), ConfErrorKind>,
@@ -91,43 +91,43 @@ struct GlobalRow {
     default: &'static str,
 }
 
-const GLOBAL: [GlobalRow; 8] = [
-    GlobalRow {
+const GLOBAL: [GlobalDirective; 8] = [
+    GlobalDirective {
         name: "deny-scripts-reconfig",
         description: "Whether SENTINEL SET refuses to change script paths.",
         read: |o, v| yes_or_no(&mut o.deny_scripts_reconfig, v, ConfErrorKind::DenyScriptsReconfig),
         show: |o| Some(yes_no(o.deny_scripts_reconfig)),
         default: "yes",
     },
-    GlobalRow {
+    GlobalDirective {
         name: "resolve-hostnames",
         description: "Whether addresses can be hostnames.",
         read: |o, v| yes_or_no(&mut o.resolve_hostnames, v, ConfErrorKind::ResolveHostnames),
         show: |o| Some(yes_no(o.resolve_hostnames)),
         default: "no",
     },
-    GlobalRow {
+    GlobalDirective {
         name: "announce-hostnames",
         description: "Whether to advertise hostnames instead of IP addresses to clients and replicas.",
         read: |o, v| yes_or_no(&mut o.announce_hostnames, v, ConfErrorKind::AnnounceHostnames),
         show: |o| Some(yes_no(o.announce_hostnames)),
         default: "no",
     },
-    GlobalRow {
+    GlobalDirective {
         name: "tls-verify-hostnames",
         description: "Whether a peer's certificate must match the host to which this Sentinel connects.",
         read: |o, v| yes_or_no(&mut o.tls_verify_hostnames, v, ConfErrorKind::TlsVerifyHostnames),
         show: |o| Some(yes_no(o.tls_verify_hostnames)),
         default: "no",
     },
-    GlobalRow {
+    GlobalDirective {
         name: "announce-ip",
         description: "The address advertised to other Sentinels, for example behind NAT.",
         read: |o, v| set_text(&mut o.announce_ip, v),
         show: |o| o.announce_ip.clone(),
         default: "",
     },
-    GlobalRow {
+    GlobalDirective {
         name: "announce-port",
         description: "The port advertised to other Sentinels, for example behind NAT.",
         read: |o, v| {
@@ -137,14 +137,14 @@ const GLOBAL: [GlobalRow; 8] = [
         show: |o| o.announce_port.map(|port| port.to_string()),
         default: "",
     },
-    GlobalRow {
+    GlobalDirective {
         name: "sentinel-user",
         description: "The username for authenticating to other Sentinels.",
         read: |o, v| set_text(&mut o.sentinel_user, v),
         show: |o| o.sentinel_user.clone(),
         default: "",
     },
-    GlobalRow {
+    GlobalDirective {
         name: "sentinel-pass",
         description: "The password for authenticating to other Sentinels.",
         read: |o, v| set_text(&mut o.sentinel_pass, v),
@@ -154,7 +154,7 @@ const GLOBAL: [GlobalRow; 8] = [
 ];
 
 /// A setting of one master: `sentinel NAME MASTER VALUE`.
-struct MasterRow {
+struct MasterDirective {
     name: &'static str,
     description: &'static str,
     read: fn(&mut MasterOptions, &str) -> Result<(), ConfErrorKind>,
@@ -162,7 +162,7 @@ struct MasterRow {
     show: fn(&MasterOptions) -> Option<String>,
 }
 
-impl MasterRow {
+impl MasterDirective {
     fn default_value(&self) -> Option<String> {
         (self.show)(&MasterOptions::default())
     }
@@ -173,20 +173,20 @@ impl MasterRow {
     }
 }
 
-const PER_MASTER: [MasterRow; 9] = [
-    MasterRow {
+const PER_MASTER: [MasterDirective; 9] = [
+    MasterDirective {
         name: "down-after-milliseconds",
         description: "How long a server can go without a valid reply before it is considered down.",
         read: |o, v| positive(&mut o.down_after_ms, v),
         show: |o| Some(o.down_after_ms.to_string()),
     },
-    MasterRow {
+    MasterDirective {
         name: "failover-timeout",
         description: "The failover timeout, in milliseconds.",
         read: |o, v| positive(&mut o.failover_timeout_ms, v),
         show: |o| Some(o.failover_timeout_ms.to_string()),
     },
-    MasterRow {
+    MasterDirective {
         name: "parallel-syncs",
         description: "The number of replicas that switch to a new master at the same time.",
         read: |o, v| {
@@ -195,31 +195,31 @@ const PER_MASTER: [MasterRow; 9] = [
         },
         show: |o| Some(o.parallel_syncs.to_string()),
     },
-    MasterRow {
+    MasterDirective {
         name: "notification-script",
         description: "A program to run for each warning. It receives the event type and description.",
         read: |o, v| set_text(&mut o.notification_script, v),
         show: |o| o.notification_script.clone(),
     },
-    MasterRow {
+    MasterDirective {
         name: "client-reconfig-script",
         description: "A program to run on failover. It receives the old and new master addresses.",
         read: |o, v| set_text(&mut o.client_reconfig_script, v),
         show: |o| o.client_reconfig_script.clone(),
     },
-    MasterRow {
+    MasterDirective {
         name: "auth-pass",
         description: "The password for the master and its replicas.",
         read: |o, v| set_text(&mut o.auth_pass, v),
         show: |o| o.auth_pass.clone(),
     },
-    MasterRow {
+    MasterDirective {
         name: "auth-user",
         description: "The username for the master and its replicas.",
         read: |o, v| set_text(&mut o.auth_user, v),
         show: |o| o.auth_user.clone(),
     },
-    MasterRow {
+    MasterDirective {
         name: "master-reboot-down-after-period",
         description: "How many milliseconds a restarted master has to start serving again. 0 disables the check.",
         read: |o, v| {
@@ -229,7 +229,7 @@ const PER_MASTER: [MasterRow; 9] = [
         show: |o| Some(o.reboot_down_after_ms.to_string()),
     },
     // Redis rejects this directive, so it is written to the file only if crash detection is disabled.
-    MasterRow {
+    MasterDirective {
         name: "crash-detection",
         description: "Whether to fail over early when a master's process has exited. Only in Balas.",
         read: |o, v| yes_or_no(&mut o.crash_detection, v, ConfErrorKind::CrashDetection),
@@ -572,7 +572,7 @@ impl ConfRewriter {
         }
     }
 
-    fn put_global(&mut self, row: &GlobalRow, options: &GlobalOptions) {
+    fn put_global(&mut self, row: &GlobalDirective, options: &GlobalOptions) {
         let Some(value) = (row.show)(options) else { return };
         let is_in_file = self.places.get(row.name).is_some_and(|places| !places.is_empty());
         if value != row.default || is_in_file {

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 /// The resolved host names, and whether names are shown (`announce-hostnames`).
 #[derive(Clone, Default, Debug)]
-pub struct Hosts {
+pub struct HostCache {
     /// The last successful lookup of each name. An entry is kept if later lookups fail.
     names: HashMap<String, ResolvedName>,
     shows_names: bool,
@@ -24,7 +24,7 @@ struct ResolvedName {
     shown: String,
 }
 
-impl Hosts {
+impl HostCache {
     /// Sets `announce-hostnames`.
     pub fn show_names(&mut self, shows_names: bool) {
         self.shows_names = shows_names;
@@ -78,17 +78,17 @@ impl Hosts {
 mod tests {
     use super::*;
 
-    fn resolve(hosts: &mut Hosts, name: &str, ips: &[&str]) {
+    fn resolve(hosts: &mut HostCache, name: &str, ips: &[&str]) {
         hosts.resolved(name, ips.iter().map(|ip| ip.parse().expect("an IP address")).collect());
     }
 
-    fn same(hosts: &Hosts, a: &str, b: &str) -> bool {
+    fn same(hosts: &HostCache, a: &str, b: &str) -> bool {
         hosts.are_same(&Address::new(a, 1), &Address::new(b, 1))
     }
 
     #[test]
     fn all_spellings_of_an_address_are_the_same_host() {
-        let mut hosts = Hosts::default();
+        let mut hosts = HostCache::default();
         assert!(!same(&hosts, "one", "10.0.0.1"));
         resolve(&mut hosts, "one", &["10.0.0.1", "fd00::1"]);
         resolve(&mut hosts, "one.example", &["10.0.0.1"]);
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_name_keeps_its_address_until_it_has_another_or_another_name_takes_it() {
-        let mut hosts = Hosts::default();
+        let mut hosts = HostCache::default();
         resolve(&mut hosts, "one", &["10.0.0.1"]);
         resolve(&mut hosts, "two", &["10.0.0.2"]);
         resolve(&mut hosts, "one", &[]);

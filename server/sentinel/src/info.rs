@@ -1,7 +1,7 @@
 //! The fields of INFO that a Sentinel uses.
 
 use crate::address::Address;
-use crate::notice::{Fields, WatchState};
+use crate::notice::{NameValueList, WatchState};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
@@ -96,7 +96,7 @@ impl Info {
                 "slave_repl_offset" => info.replica_offset = value.parse().ok(),
                 "replica_announced" => info.replica_announced = Some(value != "0"),
                 _ if is_numbered(field, "slave") => info.replicas.extend(replica_address(value)),
-                _ if is_numbered(field, "db") => info.has_keys |= Fields(value).text("keys") != Some("0"),
+                _ if is_numbered(field, "db") => info.has_keys |= NameValueList(value).text("keys") != Some("0"),
                 _ => {}
             }
         }
@@ -119,7 +119,7 @@ fn is_numbered(field: &str, name: &str) -> bool {
 /// Parses `ip=127.0.0.1,port=6380,…`, or the legacy `127.0.0.1,6380,…`. Skips port 0, which indicates a tool fetching a
 /// snapshot.
 fn replica_address(value: &str) -> Option<Address> {
-    let (host, port) = match (Fields(value).text("ip"), Fields(value).text("port")) {
+    let (host, port) = match (NameValueList(value).text("ip"), NameValueList(value).text("port")) {
         (Some(host), Some(port)) => (host, port),
         _ => {
             let mut parts = value.split(',');

@@ -31,7 +31,7 @@ pub mod sim;
 pub use address::Address;
 pub use conf::{ConfError, ConfErrorKind, Directive};
 pub use hello::Hello;
-pub use hosts::Hosts;
+pub use hosts::HostCache;
 pub use info::{Info, Role};
 pub use machine::*;
 pub use notice::{Notice, RoleState, RoleVerdict, WatchState};

@@ -53,7 +53,7 @@ impl Notice {
 
     /// Parses a notice. Returns `None` if the text is not a valid notice.
     pub fn parse(text: &str) -> Option<Notice> {
-        let fields = Fields(text.strip_prefix(Self::PREFIX)?);
+        let fields = NameValueList(text.strip_prefix(Self::PREFIX)?);
         Some(Notice {
             sentinel: fields.text("sentinel").filter(|id| id.len() <= 40)?.to_owned(),
             verdict: fields.one_of("verdict", &VERDICTS)?,
@@ -142,7 +142,7 @@ impl WatchState {
 
     /// Parses a watch state. Returns `None` if it is malformed.
     pub fn parse(text: &str) -> Option<WatchState> {
-        let fields = Fields(text);
+        let fields = NameValueList(text);
         Some(WatchState {
             role: fields.one_of("role", &ROLE_STATES)?,
             is_holding: fields.flag("holding"),
@@ -199,9 +199,9 @@ fn name_of<T: PartialEq>(value: T, names: &[(T, &'static str)]) -> &'static str 
 
 /// A string of the form `name=value,name=value`, with lookup by name.
 #[derive(Clone, Copy)]
-pub(crate) struct Fields<'a>(pub &'a str);
+pub(crate) struct NameValueList<'a>(pub &'a str);
 
-impl<'a> Fields<'a> {
+impl<'a> NameValueList<'a> {
     pub(crate) fn text(self, name: &str) -> Option<&'a str> {
         self.0.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
     }

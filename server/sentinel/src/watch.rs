@@ -17,10 +17,10 @@
 //! Every wait has a time limit, so a server whose Sentinels are gone works like one that never had any.
 
 use crate::address::Address;
-use crate::notice::{Fields, Notice, RoleState, RoleVerdict, WatchState};
+use crate::notice::{NameValueList, Notice, RoleState, RoleVerdict, WatchState};
 use crate::settings::SentinelId;
 use protocol::link::{CloseKind, EndpointsDigest, grace_period_ms, indicates_peer_exit};
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -67,7 +67,7 @@ pub struct RestartRules {
 impl RestartRules {
     /// Parses the saved rules. Returns `None` if they are malformed.
     pub fn parse(text: &str) -> Option<RestartRules> {
-        let fields = Fields(text.trim());
+        let fields = NameValueList(text.trim());
         Some(RestartRules {
             confirmations: fields.number("confirmations")?,
             keeps_data: fields.flag("guard"),
@@ -487,9 +487,9 @@ impl SentinelWatch {
     }
 
     /// Returns why this server is holding writes, if it is.
-    pub fn restart_wait(&self, now_ms: i64) -> Option<RestartWait> {
+    pub fn restart_wait(&self, now_ms: i64) -> Option<RestartWaitReason> {
         let wait =
-            if self.awaited_replicas(now_ms) > 0 { RestartWait::Successor } else { RestartWait::Sentinels };
+            if self.awaited_replicas(now_ms) > 0 { RestartWaitReason::Successor } else { RestartWaitReason::Sentinels };
         (now_ms < self.holds_until_ms()).then_some(wait)
     }
 

@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-type Counts = Arc<Mutex<HashMap<IpAddr, usize>>>;
+type CountByIp = Arc<Mutex<HashMap<IpAddr, usize>>>;
 
 /// The number of open connections from each address.
 #[derive(Default)]
 pub struct ConnectionsByAddress {
-    counts: Counts,
+    counts: CountByIp,
     /// Each connection from `priority-subnets` holds a clone, so the reference count tracks the number of such
     /// connections.
     priority: Arc<()>,
@@ -45,7 +45,7 @@ impl ConnectionsByAddress {
 
 /// Counts a connection against its address until dropped.
 pub struct AddressPermit {
-    counts: Counts,
+    counts: CountByIp,
     address: IpAddr,
     _priority: Option<Arc<()>>,
 }

@@ -12,7 +12,7 @@ use crate::Session;
 use acl::{Acl, Denial, Reason, redacted_rules};
 use arc_swap::ArcSwapOption;
 use command_table::Command;
-use command_table::secrets::{self, REDACTED, Secrets};
+use command_table::secrets::{self, REDACTED, SecretArgs};
 use os::log::{self, LogFile};
 use os::{clock, truncated};
 use protocol::{Argv, ReplyError};
@@ -39,16 +39,16 @@ const END_TIMEOUT: Duration = Duration::from_secs(2);
 const MODE: u32 = 0o640;
 
 #[derive(Default)]
-pub struct Audit {
+pub struct AuditLog {
     /// `None` if the audit log is off.
     file: ArcSwapOption<LogFile>,
-    queue: Arc<Queue>,
+    queue: Arc<QueueCounters>,
     /// The channel to the `audit` thread. Both are created when the audit log is first enabled.
     to_thread: OnceLock<Sender<Message>>,
 }
 
 #[derive(Default)]
-struct Queue {
+struct QueueCounters {
     bytes: AtomicUsize,
     /// The number of events dropped since the queue overflowed. All events are dropped until this count is logged.
     lost: AtomicU64,
@@ -63,19 +63,19 @@ enum Message {
 }
 
 /// An event under construction: a JSON object without its closing brace.
-pub(crate) struct Event(String);
+pub(crate) struct EventBuilder(String);
 
-impl Event {
-    fn new(name: &str) -> Event {
-        Event(format!("{{\"time\":\"{}\"", log::iso_timestamp(clock::now_ms()))).field("event", name)
+impl EventBuilder {
+    fn new(name: &str) -> EventBuilder {
+        EventBuilder(format!("{{\"time\":\"{}\"", log::iso_timestamp(clock::now_ms()))).field("event", name)
     }
 
-    fn of_client(name: &str, session: &Session, user: &[u8]) -> Event {
-        let event = Event::new(name).field("user", text(user)).field("client", &*session.peer);
+    fn of_client(name: &str, session: &Session, user: &[u8]) -> EventBuilder {
+        let event = EventBuilder::new(name).field("user", text(user)).field("client", &*session.peer);
         event.field("client_id", session.id)
     }
 
-    fn field(mut self, name: &str, value: impl Into<Value>) -> Event {
+    fn field(mut self, name: &str, value: impl Into<Value>) -> EventBuilder {
         self.0 += &format!(",\"{name}\":{}", value.into());
         self
     }
@@ -85,7 +85,7 @@ impl Event {
     }
 }
 
-impl Audit {
+impl AuditLog {
     /// Opens the audit log at `path`, or disables the log if `path` is empty. If the file cannot be opened, nothing
     /// changes.
     pub fn open(&self, _: ExclusiveProof<'_>, path: &str) -> io::Result<()> {
@@ -120,14 +120,14 @@ impl Audit {
     /// Records the start of the server.
     pub fn started(&self) {
         self.record(|| {
-            let event = Event::new("start").field("pid", std::process::id());
+            let event = EventBuilder::new("start").field("pid", std::process::id());
             event.field("version", os::BALAS_VERSION)
         });
     }
 
     /// Records the server's shutdown, and waits until everything is written.
     pub fn stopped(&self) {
-        self.record(|| Event::new("stop").field("pid", std::process::id()));
+        self.record(|| EventBuilder::new("stop").field("pid", std::process::id()));
         let Some(to_thread) = self.to_thread.get() else { return };
         let (done, is_done) = channel();
         if to_thread.send(Message::End(done)).is_ok() {
@@ -139,7 +139,7 @@ impl Audit {
     /// Records that a client has authenticated as `user`, or has tried to.
     pub fn login(&self, acl: &Acl, session: &Session, argv: Argv<'_>, user: &[u8], is_ok: bool) {
         self.record(|| {
-            let event = Event::of_client("login", session, user).field("command", vec![text(argv.name())]);
+            let event = EventBuilder::of_client("login", session, user).field("command", vec![text(argv.name())]);
             if is_ok {
                 return event.field("result", "ok");
             }
@@ -158,7 +158,7 @@ impl Audit {
     pub fn denied(&self, session: &Session, command: &Command, argv: Argv<'_>, denial: &Denial) {
         debug_assert_ne!(denial.reason, Reason::Auth);
         self.record(|| {
-            Event::of_client("denied", session, &denial.user)
+            EventBuilder::of_client("denied", session, &denial.user)
                 .field("command", shown_args(command, argv))
                 .field("result", "denied")
                 .field("reason", denial.reason.into_str())
@@ -175,7 +175,7 @@ impl Audit {
         (command, argv): (&Command, Argv<'_>),
         result: &Result<(), ReplyError>,
     ) {
-        let event = Event::of_client("command", session, user).field("command", shown_args(command, argv));
+        let event = EventBuilder::of_client("command", session, user).field("command", shown_args(command, argv));
         let event = match result {
             Ok(()) => event.field("result", "ok"),
             // The error message might echo a password, so log only its code.
@@ -187,14 +187,14 @@ impl Audit {
         self.record_in(file, event);
     }
 
-    fn record(&self, event: impl FnOnce() -> Event) {
+    fn record(&self, event: impl FnOnce() -> EventBuilder) {
         if let Some(file) = self.file() {
             self.record_in(&file, event());
         }
     }
 
     /// Appends an event to the queue.
-    fn record_in(&self, file: &Arc<LogFile>, event: Event) {
+    fn record_in(&self, file: &Arc<LogFile>, event: EventBuilder) {
         let Some(to_thread) = self.to_thread.get() else { return };
         let line = event.line();
         let queue = &*self.queue;
@@ -213,7 +213,7 @@ impl Audit {
 
 /// The thread that writes the file.
 struct Writer {
-    queue: Arc<Queue>,
+    queue: Arc<QueueCounters>,
     /// The number of lost events not yet reported in the file.
     unwritten: u64,
     /// Whether the last write failed, in which case the file may end with a partial line.
@@ -241,7 +241,7 @@ impl Writer {
     fn write(&mut self, file: &LogFile, line: &str, events: u64) {
         let lost = match self.unwritten {
             0 => String::new(),
-            count => Event::new("lost").field("count", count).line(),
+            count => EventBuilder::new("lost").field("count", count).line(),
         };
         let end_of_line = if self.has_failed { "\n" } else { "" };
         match file.write(format!("{end_of_line}{lost}{line}").as_bytes()) {
@@ -270,12 +270,12 @@ fn shown_args(command: &Command, argv: Argv<'_>) -> Vec<String> {
     // permissions.
     let all: Vec<&[u8]> = argv.iter().collect();
     let args: Vec<Cow<'_, [u8]>> = match command.spec.secrets {
-        Secrets::UserRules if all.len() > 3 => {
+        SecretArgs::UserRules if all.len() > 3 => {
             let (words, rules) = all.split_at(3);
             let words = words.iter().map(|&word| word.into());
             words.chain(redacted_rules(rules).into_iter().map(Cow::from)).collect()
         }
-        Secrets::UserNames => all.into_iter().map(Cow::from).collect(),
+        SecretArgs::UserNames => all.into_iter().map(Cow::from).collect(),
         _ => {
             let hidden = secrets::of(command, argv);
             let shown = |(at, arg)| if hidden.contains(&at) { REDACTED } else { arg };

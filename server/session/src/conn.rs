@@ -12,7 +12,7 @@ pub use waiting::WaitState;
 use crate::large_arguments::LargeInput;
 use crate::master_link::MasterLink;
 use crate::uncommitted::UncommittedOutput;
-use crate::{AddressPermit, Feed, Output, Session, SessionFlags};
+use crate::{AddressPermit, ReplicaFeed, OutputBuffer, Session, SessionFlags};
 use os::Socket;
 use protocol::link::CloseKind;
 use protocol::request::RequestParser;
@@ -45,14 +45,14 @@ pub struct Conn {
     pub(crate) large: Option<Box<LargeInput>>,
     /// The output buffer: replies waiting for the socket to become writable, for an AOF write, or for replica
     /// acknowledgments.
-    pub(crate) output: Output,
+    pub(crate) output: OutputBuffer,
     /// The write log offset that the AOF must reach before `output` can be sent, or 0 if the output is not waiting for
     /// the AOF.
     held_until: u64,
     uncommitted: UncommittedOutput,
     /// Set while the client waits for something other than its socket.
     waiting: Option<WaitState>,
-    peer: Peer,
+    peer: PeerRole,
     /// The time when the output buffer exceeded its soft limit.
     soft_limit_since_ms: Option<i64>,
     /// The bytes currently charged to this connection in [`ClientMemory`](crate::memory::ClientMemory).
@@ -72,9 +72,9 @@ pub struct Conn {
 }
 
 /// The kind of peer on a connection. The only possible transition is from `Client` to `Replica`.
-enum Peer {
+enum PeerRole {
     Client,
-    Replica(Arc<Feed>),
+    Replica(Arc<ReplicaFeed>),
     Master(Box<MasterLink>),
 }
 
@@ -96,11 +96,11 @@ impl Conn {
             is_interrupted: false,
             progress: None,
             large: None,
-            output: Output::default(),
+            output: OutputBuffer::default(),
             held_until: 0,
             uncommitted: UncommittedOutput::default(),
             waiting: None,
-            peer: Peer::Client,
+            peer: PeerRole::Client,
             soft_limit_since_ms: None,
             counted_bytes: 0,
             _address_count: None,
@@ -119,30 +119,30 @@ impl Conn {
     /// Creates the connection to the master. `input` is the part of the replication stream that has already been read.
     pub fn to_master(socket: Socket, mut session: Session, input: Vec<u8>) -> Conn {
         session.flags = SessionFlags::MASTER | SessionFlags::AUTHENTICATED;
-        Conn { input, peer: Peer::Master(Box::default()), ..Conn::new(socket, session) }
+        Conn { input, peer: PeerRole::Master(Box::default()), ..Conn::new(socket, session) }
     }
 
     /// Turns the client into a replica. From now on, `feed` writes to the socket.
-    pub fn become_replica(&mut self, feed: Arc<Feed>) {
+    pub fn become_replica(&mut self, feed: Arc<ReplicaFeed>) {
         debug_assert!(!self.is_master(), "the master becomes a replica");
         self.session.flags.insert(SessionFlags::REPLICA);
-        self.peer = Peer::Replica(feed);
+        self.peer = PeerRole::Replica(feed);
     }
 
     /// Returns the outgoing replication stream, if the peer is a replica.
     #[inline]
-    pub fn feed(&self) -> Option<&Feed> {
-        if let Peer::Replica(feed) = &self.peer { Some(feed) } else { None }
+    pub fn feed(&self) -> Option<&ReplicaFeed> {
+        if let PeerRole::Replica(feed) = &self.peer { Some(feed) } else { None }
     }
 
     #[inline]
     pub fn is_master(&self) -> bool {
-        matches!(self.peer, Peer::Master(_))
+        matches!(self.peer, PeerRole::Master(_))
     }
 
     #[inline]
     pub fn master_link(&mut self) -> Option<(&mut MasterLink, &Session)> {
-        if let Peer::Master(link) = &mut self.peer { Some((link, &self.session)) } else { None }
+        if let PeerRole::Master(link) = &mut self.peer { Some((link, &self.session)) } else { None }
     }
 
     #[inline]
@@ -183,7 +183,7 @@ impl Conn {
         // Shut down the socket. If a later write succeeded, the client would mistake those replies for the discarded
         // ones.
         self.socket.shutdown();
-        (self.peer_closed, self.output) = (true, Output::default());
+        (self.peer_closed, self.output) = (true, OutputBuffer::default());
     }
 
     /// Whether the server may close the connection gracefully. If not, the connection must be dropped, which sends a

@@ -41,13 +41,13 @@ pub enum FeedState {
     Closed,
 }
 
-pub struct Feed {
+pub struct ReplicaFeed {
     /// The client ID of the connection.
     client: u64,
-    stream: Mutex<Stream>,
+    stream: Mutex<FeedInner>,
 }
 
-struct Stream {
+struct FeedInner {
     /// A second handle to the connection's socket, which lets any thread send.
     socket: Socket,
     state: FeedState,
@@ -62,13 +62,13 @@ struct Stream {
     soft_limit_since_ms: Option<i64>,
 }
 
-impl Feed {
+impl ReplicaFeed {
     reader!(client: u64);
 
     /// Creates a feed that resumes at `cursor` (partial resync), or waits for a snapshot if `cursor` is `None`.
-    pub fn new(client: u64, socket: Socket, cursor: Option<Cursor>) -> Feed {
+    pub fn new(client: u64, socket: Socket, cursor: Option<Cursor>) -> ReplicaFeed {
         let state = if cursor.is_some() { FeedState::Online } else { FeedState::Waits };
-        let stream = Stream {
+        let stream = FeedInner {
             socket,
             state,
             cursor,
@@ -77,7 +77,7 @@ impl Feed {
             piece: Vec::new(),
             soft_limit_since_ms: None,
         };
-        Feed { client, stream: Mutex::new(stream) }
+        ReplicaFeed { client, stream: Mutex::new(stream) }
     }
 
     /// Sets the cursor to the offset of the snapshot.
@@ -160,7 +160,7 @@ impl Feed {
     }
 }
 
-impl Stream {
+impl FeedInner {
     fn begin_if_loaded(&mut self) {
         if self.state == FeedState::Marked && self.has_acknowledged {
             self.state = FeedState::Online;
@@ -230,7 +230,7 @@ mod tests {
     fn unsent_data_stays_in_the_log() {
         let log = WriteLog::new(1 << 20);
         let (ours, mut replica) = UnixStream::pair().expect("two sockets");
-        let feed = Feed::new(1, Socket::Unix(ours), log.cursor_at(0).ok());
+        let feed = ReplicaFeed::new(1, Socket::Unix(ours), log.cursor_at(0).ok());
         let mut stream = feed.stream.lock();
         let mut received = 0;
         for _ in 0..3 {

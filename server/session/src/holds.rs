@@ -4,7 +4,7 @@
 use crate::Mailboxes;
 use crossbeam_utils::atomic::AtomicCell;
 use os::clock;
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering::Relaxed};
 use strum::EnumCount;
@@ -43,19 +43,19 @@ pub enum PauseScope {
 }
 
 /// The holds of a node. All times use [`clock::steady_ms`].
-pub struct Holds {
+pub struct PauseHolds {
     /// A bitmask of the owners that have a hold. While the mask is zero, commands need not read the clock.
     owners: AtomicU8,
-    by_owner: [Hold; HoldOwner::COUNT],
+    by_owner: [PauseHold; HoldOwner::COUNT],
     /// Incremented whenever the set of slots paused for migration changes. The set itself is in the routing table.
     slot_changes: AtomicU64,
     /// If a hold has lasted too long, the reason for that hold. While this is set, writes fail instead of waiting.
-    overdue: AtomicCell<Option<RestartWait>>,
+    overdue: AtomicCell<Option<RestartWaitReason>>,
     mailboxes: Arc<Mailboxes>,
 }
 
 #[derive(Default)]
-struct Hold {
+struct PauseHold {
     from_ms: AtomicI64,
     until_ms: AtomicI64,
     scope: AtomicCell<PauseScope>,
@@ -74,7 +74,7 @@ impl HoldOwner {
     }
 }
 
-impl Hold {
+impl PauseHold {
     fn scope_at(&self, now_ms: i64) -> PauseScope {
         match (self.from_ms.load(Relaxed)..self.until_ms.load(Relaxed)).contains(&now_ms) {
             true => self.scope.load(),
@@ -83,9 +83,9 @@ impl Hold {
     }
 }
 
-impl Holds {
-    pub fn new(mailboxes: Arc<Mailboxes>) -> Holds {
-        Holds {
+impl PauseHolds {
+    pub fn new(mailboxes: Arc<Mailboxes>) -> PauseHolds {
+        PauseHolds {
             owners: AtomicU8::new(0),
             by_owner: Default::default(),
             slot_changes: AtomicU64::new(0),
@@ -94,11 +94,11 @@ impl Holds {
         }
     }
 
-    pub fn overdue(&self) -> Option<RestartWait> {
+    pub fn overdue(&self) -> Option<RestartWaitReason> {
         self.overdue.load()
     }
 
-    pub fn set_overdue(&self, wait: Option<RestartWait>) {
+    pub fn set_overdue(&self, wait: Option<RestartWaitReason>) {
         self.overdue.store(wait);
     }
 
@@ -142,7 +142,7 @@ impl Holds {
 
     /// Changes a hold's start or end time. If this lifts the hold, wakes the IO threads to resume their waiting
     /// clients.
-    fn shorten(&self, owner: HoldOwner, change: impl FnOnce(&Hold)) {
+    fn shorten(&self, owner: HoldOwner, change: impl FnOnce(&PauseHold)) {
         let hold = &self.by_owner[owner as usize];
         let now_ms = clock::steady_ms();
         let before = hold.scope_at(now_ms);
@@ -162,7 +162,7 @@ impl Holds {
         self.by_owner[owner as usize].scope_at(clock::steady_ms()) != PauseScope::Nothing
     }
 
-    /// Whether the start time set by [`Holds::defer`] is in the future.
+    /// Whether the start time set by [`PauseHolds::defer`] is in the future.
     pub fn is_deferred(&self, owner: HoldOwner) -> bool {
         clock::steady_ms() < self.by_owner[owner as usize].from_ms.load(Relaxed)
     }
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_pause_ends_with_its_last_hold() {
-        let holds = Holds::new(Arc::default());
+        let holds = PauseHolds::new(Arc::default());
         holds.defer(HoldOwner::Lease, i64::MAX);
         holds.set_writes_held(HoldOwner::Lease, true);
         assert_eq!(holds.scope(), PauseScope::Nothing);

@@ -11,13 +11,13 @@
 
 use keyspace::SharedObject;
 use keyspace::object::Object;
-use protocol::args::{LargeBytes, Range, large_range};
+use protocol::args::{LargeArgumentSource, ArgRange, large_range};
 use rustix::buffer::spare_capacity;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use transport::Received;
-use write_log::{Part, Shared};
+use transport::ReadOutcome;
+use write_log::{RangeHandling, SharedBytes};
 
 /// The minimum length of a large argument, as in Redis.
 pub(crate) const LARGE_ARGUMENT_BYTES: usize = 32 * 1024;
@@ -59,7 +59,7 @@ impl Clone for LargeArguments {
     }
 }
 
-impl LargeBytes for LargeArguments {
+impl LargeArgumentSource for LargeArguments {
     fn bytes(&self, index: usize) -> &[u8] {
         self.arguments[index].as_ref()
     }
@@ -94,7 +94,7 @@ impl LargeArguments {
     }
 
     /// Returns a shared handle to `argument` for the write log, or `None` if it is not one of these arguments.
-    pub fn shared(&self, argument: &[u8]) -> Option<Shared> {
+    pub fn shared(&self, argument: &[u8]) -> Option<SharedBytes> {
         let index = self.position(argument)?;
         Some(Box::new(self.arguments[index].clone()))
     }
@@ -119,7 +119,7 @@ impl LargeArguments {
     }
 
     /// Replaces the parser's empty placeholder ranges with references to the large arguments.
-    pub fn mark(&self, ranges: &mut [Range]) {
+    pub fn mark(&self, ranges: &mut [ArgRange]) {
         let mut large = self.arguments.iter().enumerate().peekable();
         for range in ranges {
             if let Some((index, _)) = large.next_if(|(_, argument)| range.0 as usize == argument.at) {
@@ -129,10 +129,10 @@ impl LargeArguments {
     }
 
     /// Returns the parts that the write log must splice into the rest of the request to reconstruct it.
-    pub fn parts(&self) -> impl Iterator<Item = (std::ops::Range<usize>, Part)> {
+    pub fn parts(&self) -> impl Iterator<Item = (std::ops::Range<usize>, RangeHandling)> {
         self.arguments.iter().map(|argument| {
-            let shared: Shared = Box::new(argument.clone());
-            (argument.at..argument.at, Part::Shared(shared))
+            let shared: SharedBytes = Box::new(argument.clone());
+            (argument.at..argument.at, RangeHandling::Shared(shared))
         })
     }
 
@@ -178,7 +178,7 @@ impl LargeInput {
 
     /// Reads from a socket directly into the argument in progress. Returns `None` if there is none, or if it is nearly
     /// complete, because reading its tail together with the following data is faster.
-    pub(crate) fn read_from(&mut self, socket: impl AsFd) -> Option<io::Result<Received>> {
+    pub(crate) fn read_from(&mut self, socket: impl AsFd) -> Option<io::Result<ReadOutcome>> {
         let arriving = self.arriving.as_mut()?;
         if arriving.len - arriving.bytes.len() < LARGE_ARGUMENT_BYTES {
             return None;
@@ -191,7 +191,7 @@ impl LargeInput {
         let room = arriving.bytes.capacity() - arriving.bytes.len();
         let result = rustix::io::read(socket, spare_capacity(&mut arriving.bytes));
         self.finish();
-        Some(result.map(|bytes| Received { bytes, more: bytes == room }).map_err(io::Error::from))
+        Some(result.map(|bytes| ReadOutcome { bytes, more: bytes == room }).map_err(io::Error::from))
     }
 
     /// Moves the argument in progress to `whole` if it is complete.

@@ -1,8 +1,8 @@
 //! Per-client state: connections, sessions, and the messages that other threads send to them.
 //!
 //! Start with [`Session`], the state that commands use (user, database, transaction, subscriptions), and [`Conn`],
-//! which adds the socket and buffers. The crate also implements command pauses ([`Holds`]), client memory accounting
-//! ([`ClientMemory`]) and the audit log ([`Audit`]).
+//! which adds the socket and buffers. The crate also implements command pauses ([`PauseHolds`]), client memory accounting
+//! ([`ClientMemory`]) and the audit log ([`AuditLog`]).
 //!
 //! A [`Conn`] and its [`Session`] are modified only through `&mut`, by one of the following:
 //!
@@ -11,7 +11,7 @@
 //! - Before an IO thread takes it over: the acceptor or replication thread that created it, or a thread that replies
 //!   BUSY during a slow script.
 //!
-//! All other threads post [`Mail`]. Only a replica's [`Feed`] and the [WATCH flag](Session::watch_flag) are shared.
+//! All other threads post [`Mail`]. Only a replica's [`ReplicaFeed`] and the [WATCH flag](Session::watch_flag) are shared.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 #[macro_use]
@@ -42,33 +42,33 @@ mod monitor;
 mod view;
 
 pub use addresses::{AddressPermit, ConnectionsByAddress};
-pub use audit::{Audit, check_audit_file};
+pub use audit::{AuditLog, check_audit_file};
 pub use client_type::{ClientType, has_memory_limit};
 pub use conn::{Conn, REPLIES_BYTES, SMALL_REPLIES_BYTES, WaitState};
 pub use debugger::{Debugger, DebuggerAction};
-pub use feed::{Feed, FeedState};
-pub use holds::{HoldOwner, Holds, PauseScope, UNTIL_RELEASED};
+pub use feed::{ReplicaFeed, FeedState};
+pub use holds::{HoldOwner, PauseHolds, PauseScope, UNTIL_RELEASED};
 pub use io_state::{ExclusiveAccess, IoState};
 pub use large_arguments::LargeArguments;
 pub use mail::{Delivery, Invalidation, Mail, Reassignment};
 pub use mailboxes::Mailboxes;
 pub use memory::ClientMemory;
 pub use monitor::{Monitors, append_quoted};
-pub use output::{Output, SharedString};
-pub use queue::{Multi, Queue, QueuedCommand};
+pub use output::{OutputBuffer, SharedString};
+pub use queue::{MultiState, CommandQueue, QueuedCommand};
 pub use receipt::{Receipt, Receipts};
 pub use request::{ConnRequest, ReplicaHandshake};
 pub use session::{ClientMode, CommandFailure, JsonEvidence, ReplyMode, Session, SessionFlags, Waiter};
 pub use subscriptions::{SubscriptionKind, Subscriptions};
-pub use tracking::{TrackingOpt, TrackingOptions};
-pub use uncommitted::Ticket;
+pub use tracking::{CachingMode, TrackingOptions};
+pub use uncommitted::CommitTicket;
 pub use view::{ClientView, redirect};
-pub use wait::{AofRequirement, BlockedOn, Wait};
+pub use wait::{AofRequirement, BlockedOn, WaitCondition};
 
 use std::sync::Arc;
 
 /// Handles shared by all server components. Each component's constructor clones the ones that it needs.
-pub struct Shared {
+pub struct SharedHandles {
     pub config: Arc<config::Config>,
     pub stats: Arc<stats::Stats>,
     pub gate: Arc<Gate>,

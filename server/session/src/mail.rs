@@ -1,9 +1,9 @@
 //! The messages between threads.
 
-use crate::output::{Output, SharedString};
+use crate::output::{OutputBuffer, SharedString};
 use crate::receipt::{Receipt, Receipts};
 use crate::subscriptions::SubscriptionKind;
-use crate::uncommitted::Ticket;
+use crate::uncommitted::CommitTicket;
 use crate::{Conn, Session};
 use keyspace::SharedObject;
 use os::work_memory::{MemoryCharge, QUEUED};
@@ -21,7 +21,7 @@ pub enum Mail {
     /// Another thread has moved the client's connection to the receiving thread.
     Arrived { client: u64 },
     /// Unblocks a client with `reply`. If the command wrote anything, `write_offset` is the resulting write log offset.
-    Unblock { client: u64, reply: Vec<u8>, write_offset: Option<u64>, ticket: Ticket },
+    Unblock { client: u64, reply: Vec<u8>, write_offset: Option<u64>, ticket: CommitTicket },
     /// A key that clients are blocked on was removed. The thread must unblock the clients whose command fails without
     /// the key, such as XREADGROUP.
     KeyReady { db: usize, key: Box<[u8]> },
@@ -66,7 +66,7 @@ pub enum Mail {
 impl Mail {
     /// Creates a message that unblocks a client with a reply that does not depend on any key.
     pub fn unblock(client: u64, reply: Vec<u8>) -> Mail {
-        Mail::Unblock { client, reply, write_offset: None, ticket: Ticket::default() }
+        Mail::Unblock { client, reply, write_offset: None, ticket: CommitTicket::default() }
     }
 
     /// Returns the client that the message is for, if it is for exactly one.
@@ -112,7 +112,7 @@ pub struct Delivery {
     /// Zero for other messages.
     pub charge: MemoryCharge,
     /// With synchronous replication, the writes that replicas must acknowledge before the message is sent.
-    pub ticket: Ticket,
+    pub ticket: CommitTicket,
 }
 
 impl Delivery {
@@ -132,7 +132,7 @@ impl Delivery {
     }
 
     /// Like [`Delivery::give`], but a long message is not copied.
-    pub fn share(&self, session: &Session, output: &mut Output) {
+    pub fn share(&self, session: &Session, output: &mut OutputBuffer) {
         let len = self.bytes().len();
         if len < session.min_shared_bytes() {
             self.give(session, output.for_appending());

@@ -2,7 +2,7 @@
 
 use crate::LargeArguments;
 use protocol::json_rules::{self, SemanticsMark};
-use write_log::{Audience, Part, WriteLog};
+use write_log::{Audience, RangeHandling, WriteLog};
 
 /// The capacity to which the transaction buffer shrinks after use.
 const KEPT_BYTES: usize = 64 * 1024;
@@ -73,7 +73,7 @@ impl MasterLink {
         } else if stored <= MULTI_AND_EXEC {
             log.append_transient(&self.held);
         } else {
-            let parts = self.unstored.iter().map(|range| (range.clone(), Part::For(Audience::Replicas)));
+            let parts = self.unstored.iter().map(|range| (range.clone(), RangeHandling::For(Audience::Replicas)));
             log.append_stream_parts(&self.held, parts);
         }
         self.unstored.clear();

@@ -89,7 +89,7 @@ impl ConnMemoryUsage {
 
 /// The memory usage of one thread's clients.
 #[derive(Default)]
-struct Account {
+struct ThreadClientMemory {
     /// The bytes used by clients that are neither replicas nor masters.
     bytes: Counter,
     /// The size of the largest query buffer in each of the last `RECENT_SECONDS` seconds.
@@ -100,7 +100,7 @@ struct Account {
 
 /// The memory usage of all clients, by thread.
 pub struct ClientMemory {
-    threads: Box<[CachePadded<Account>]>,
+    threads: Box<[CachePadded<ThreadClientMemory>]>,
     /// The number of threads that were started.
     started: AtomicUsize,
     /// The number of clients that were disconnected because of the limit.
@@ -120,7 +120,7 @@ impl ClientMemory {
         self.started.fetch_max(thread + 1, Relaxed);
     }
 
-    fn accounts(&self) -> impl Iterator<Item = &CachePadded<Account>> {
+    fn accounts(&self) -> impl Iterator<Item = &CachePadded<ThreadClientMemory>> {
         self.threads[..self.started.load(Relaxed)].iter()
     }
 
@@ -180,7 +180,7 @@ impl ClientMemory {
 
     /// Returns the peak query buffer and output buffer sizes over the last `RECENT_SECONDS` seconds.
     pub fn recent_max(&self) -> (u64, u64) {
-        let max = |of: fn(&Account) -> &[Counter]| {
+        let max = |of: fn(&ThreadClientMemory) -> &[Counter]| {
             self.accounts().flat_map(|account| of(account)).map(Counter::get).max().unwrap_or(0)
         };
         (max(|account| &account.input_max), max(|account| &account.output_max))

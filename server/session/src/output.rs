@@ -14,18 +14,18 @@ const MAX_PARTS: usize = 65;
 const BLOCK_BYTES: usize = 32 * 1024;
 /// Decompression for one socket write stops once this many bytes are buffered.
 const DECODED_BYTES: usize = 64 * 1024;
-/// The largest reply buffer that is reused. An [`Output`] takes ownership of larger ones instead of copying them.
+/// The largest reply buffer that is reused. An [`OutputBuffer`] takes ownership of larger ones instead of copying them.
 pub(crate) const REUSED_BYTES_MAX: usize = 1 << 20;
 
 /// Replies waiting to be written to the socket. `pieces` are sent first, then `tail`.
 ///
 /// **Invariant:** a buffer larger than one block never grows. A growing `Vec` could use twice the memory, and would
 /// keep it until the last byte is sent. A long reply stays in its original buffer, shrunk to fit, until
-/// [`Output::trim`].
+/// [`OutputBuffer::trim`].
 #[derive(Default)]
-pub struct Output {
+pub struct OutputBuffer {
     /// Non-empty pieces, each freed as soon as it is sent.
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<OutputChunk>,
     /// The total length of `pieces` in bytes.
     piece_bytes: usize,
     tail: Vec<u8>,
@@ -43,7 +43,7 @@ pub struct SharedString {
     pub range: Range<usize>,
 }
 
-enum Piece {
+enum OutputChunk {
     Block(Box<[u8]>),
     /// A large string, which is sent without a copy, or a compressed one, which is decoded when it is sent.
     Shared(SharedString),
@@ -55,18 +55,18 @@ impl SharedString {
     }
 }
 
-impl Piece {
+impl OutputChunk {
     fn len(&self) -> usize {
         match self {
-            Piece::Block(bytes) => bytes.len(),
-            Piece::Shared(string) => string.range.len(),
+            OutputChunk::Block(bytes) => bytes.len(),
+            OutputChunk::Shared(string) => string.range.len(),
         }
     }
 
     /// Appends this piece to `out`, omitting its first `skipped` bytes. Copies the whole remainder of a compressed
     /// string, but at most [`DECODED_BYTES`] of any other piece.
     fn copy_to(&self, out: &mut Vec<u8>, skipped: usize) {
-        if let Piece::Shared(SharedString { object, range }) = self
+        if let OutputChunk::Shared(SharedString { object, range }) = self
             && let ValueRef::String(string) = ValueRef::of(object)
             && string.as_plain().is_none()
         {
@@ -82,13 +82,13 @@ impl Piece {
     /// Requires: the piece is not compressed.
     fn bytes(&self) -> &[u8] {
         match self {
-            Piece::Block(bytes) => bytes,
-            Piece::Shared(string) => string.bytes(),
+            OutputChunk::Block(bytes) => bytes,
+            OutputChunk::Shared(string) => string.bytes(),
         }
     }
 }
 
-impl Output {
+impl OutputBuffer {
     /// Returns a buffer to append replies to. The caller must not modify its existing contents.
     pub fn for_appending(&mut self) -> &mut Vec<u8> {
         self.limit_tail();
@@ -110,13 +110,13 @@ impl Output {
     #[cold]
     fn adopt(&mut self, replies: Vec<u8>) {
         self.close_tail();
-        self.push(Piece::Block(replies.into_boxed_slice()));
+        self.push(OutputChunk::Block(replies.into_boxed_slice()));
     }
 
     /// Splits a long reply into blocks once an eighth of it has been sent, so that a slow client retains only the
     /// unsent part.
     pub fn trim(&mut self) {
-        let Some(Piece::Block(first)) = self.pieces.front_mut() else { return };
+        let Some(OutputChunk::Block(first)) = self.pieces.front_mut() else { return };
         if first.len() <= BLOCK_BYTES || self.sent < first.len() / 8 {
             return;
         }
@@ -126,7 +126,7 @@ impl Output {
         self.piece_bytes -= sent;
         reply[sent..]
             .rchunks(BLOCK_BYTES)
-            .for_each(|block| self.pieces.push_front(Piece::Block(block.into())));
+            .for_each(|block| self.pieces.push_front(OutputChunk::Block(block.into())));
     }
 
     #[inline]
@@ -159,10 +159,10 @@ impl Output {
             return self.extend_from_slice(string.bytes());
         }
         self.close_tail();
-        self.push(Piece::Shared(string));
+        self.push(OutputChunk::Shared(string));
     }
 
-    fn push(&mut self, piece: Piece) {
+    fn push(&mut self, piece: OutputChunk) {
         let len = piece.len();
         if len > 0 {
             self.piece_bytes += len;
@@ -174,7 +174,7 @@ impl Output {
     fn push_blocks<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let mut blocks = bytes.chunks_exact(BLOCK_BYTES);
         for block in blocks.by_ref() {
-            self.push(Piece::Block(block.into()));
+            self.push(OutputChunk::Block(block.into()));
         }
         blocks.remainder()
     }
@@ -184,10 +184,10 @@ impl Output {
         let tail = mem::take(&mut self.tail);
         let sent = if self.pieces.is_empty() { mem::take(&mut self.sent) } else { 0 };
         if sent == 0 && tail.len() == tail.capacity() && tail.len() <= BLOCK_BYTES {
-            return self.push(Piece::Block(tail.into_boxed_slice()));
+            return self.push(OutputChunk::Block(tail.into_boxed_slice()));
         }
         let rest = self.push_blocks(&tail[sent..]);
-        self.push(Piece::Block(rest.into()));
+        self.push(OutputChunk::Block(rest.into()));
     }
 
     /// Ensures that `tail` is not longer than a block.
@@ -211,20 +211,20 @@ impl Output {
 
     /// Returns the number of bytes in the buffer. A shared string counts in full until it has been sent completely.
     pub fn held_bytes(&self) -> usize {
-        self.len() + if matches!(self.pieces.front(), Some(Piece::Shared(_))) { self.sent } else { 0 }
+        self.len() + if matches!(self.pieces.front(), Some(OutputChunk::Shared(_))) { self.sent } else { 0 }
     }
 
     /// Returns the unsent bytes as non-empty slices.
     fn parts(&self) -> impl Iterator<Item = &[u8]> {
         let mut sent = self.sent;
-        let parts = self.pieces.iter().map(Piece::bytes).chain([&self.tail[..]]);
+        let parts = self.pieces.iter().map(OutputChunk::bytes).chain([&self.tail[..]]);
         parts.map(move |part| &part[mem::take(&mut sent)..]).filter(|part| !part.is_empty())
     }
 
     /// Removes the first `len` bytes, which were sent.
     fn remove_sent(&mut self, len: usize) {
         self.sent += len;
-        while let Some(piece_len) = self.pieces.front().map(Piece::len) {
+        while let Some(piece_len) = self.pieces.front().map(OutputChunk::len) {
             if self.sent < piece_len {
                 return;
             }
@@ -234,7 +234,7 @@ impl Output {
         }
         if self.sent == self.tail.len() {
             // Everything has been sent. Free the buffers, so that an idle client uses no memory for them.
-            *self = Output::default();
+            *self = OutputBuffer::default();
         } else {
             self.limit_tail();
         }
@@ -275,7 +275,7 @@ impl Output {
         Ok(written)
     }
 
-    /// Like [`Output::write_to`], but decompresses strings into a temporary buffer, so that no decompressed data is
+    /// Like [`OutputBuffer::write_to`], but decompresses strings into a temporary buffer, so that no decompressed data is
     /// retained for a slow client.
     #[inline(never)]
     fn write_decoded(&mut self, socket: &mut impl Write, max_bytes: usize) -> io::Result<usize> {
@@ -308,9 +308,9 @@ impl Output {
 }
 
 /// Creates an output buffer from a reply whose first `sent` bytes have already been written.
-impl From<(Vec<u8>, usize)> for Output {
-    fn from((bytes, sent): (Vec<u8>, usize)) -> Output {
-        let mut output = Output::default();
+impl From<(Vec<u8>, usize)> for OutputBuffer {
+    fn from((bytes, sent): (Vec<u8>, usize)) -> OutputBuffer {
+        let mut output = OutputBuffer::default();
         if sent < bytes.len() {
             output.adopt(bytes);
             output.sent = sent;
@@ -341,7 +341,7 @@ mod tests {
     #[test]
     fn everything_is_sent_once_and_in_order() {
         let mut rng = fastrand::Rng::with_seed(5);
-        let (mut output, mut expected) = (Output::default(), Vec::new());
+        let (mut output, mut expected) = (OutputBuffer::default(), Vec::new());
         let mut socket = Slow(Vec::new(), 0);
         for _ in 0..3000 {
             let scale = if rng.u8(..30) == 0 { 1000 } else { 1 };

@@ -8,14 +8,14 @@
 
 use crate::large_arguments::LargeArguments;
 use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots};
-use protocol::args::{Range, large_range};
+use protocol::args::{ArgRange, large_range};
 use protocol::{Argv, Slot};
 use std::cell::Cell;
 
 #[derive(Default)]
-pub struct Queue {
+pub struct CommandQueue {
     commands: Vec<Entry>,
-    ranges: Vec<Range>,
+    ranges: Vec<ArgRange>,
     bytes: Vec<u8>,
     large: LargeArguments,
 }
@@ -28,7 +28,7 @@ struct Entry {
     target: SlotTarget,
 }
 
-/// A command of a [`Queue`].
+/// A command of a [`CommandQueue`].
 #[derive(Clone, Copy)]
 pub struct QueuedCommand<'a> {
     pub command: &'static Command,
@@ -36,7 +36,7 @@ pub struct QueuedCommand<'a> {
     pub target: SlotTarget,
 }
 
-impl Queue {
+impl CommandQueue {
     /// Appends a command. Its `large` arguments are shared rather than copied.
     pub fn push(
         &mut self,
@@ -102,15 +102,15 @@ impl Queue {
     /// Returns the memory usage of the queued commands in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.commands.len() * size_of::<Entry>()
-            + self.ranges.len() * size_of::<Range>()
+            + self.ranges.len() * size_of::<ArgRange>()
             + self.bytes.len()
             + self.large.total_bytes()
     }
 }
 
 /// A transaction being queued.
-pub struct Multi {
-    queue: Queue,
+pub struct MultiState {
+    queue: CommandQueue,
     /// A scratch buffer in which EXEC collects the slots of all keys.
     places: Vec<DbSlot>,
     /// A command was refused, so EXEC will fail.
@@ -125,10 +125,10 @@ pub struct Multi {
     selected_db: Option<usize>,
 }
 
-impl Default for Multi {
-    fn default() -> Multi {
-        Multi {
-            queue: Queue::default(),
+impl Default for MultiState {
+    fn default() -> MultiState {
+        MultiState {
+            queue: CommandQueue::default(),
             places: Vec::new(),
             aborted: false,
             needs_exclusive: false,
@@ -145,11 +145,11 @@ const KEPT_BYTES: usize = 16 * 1024;
 thread_local! {
     /// The previous transaction's buffers, kept for reuse. They are cached per thread, so that idle connections use no
     /// memory for them.
-    static SPARE: Cell<Option<Box<Multi>>> = const { Cell::new(None) };
+    static SPARE: Cell<Option<Box<MultiState>>> = const { Cell::new(None) };
 }
 
-impl Multi {
-    reader!(queue: &Queue);
+impl MultiState {
+    reader!(queue: &CommandQueue);
     reader!(aborted: bool);
     reader!(flags: Flags);
     reader!(common_flags: Flags);
@@ -157,7 +157,7 @@ impl Multi {
     reader!(needs_exclusive: bool);
 
     /// Starts a transaction.
-    pub(crate) fn begin() -> Box<Multi> {
+    pub(crate) fn begin() -> Box<MultiState> {
         SPARE.take().unwrap_or_default()
     }
 
@@ -197,7 +197,7 @@ impl Multi {
     }
 
     /// Ends a transaction, keeping its buffers for reuse if they are small.
-    pub fn end(mut self: Box<Multi>) {
+    pub fn end(mut self: Box<MultiState>) {
         if self.memory_bytes() > KEPT_BYTES {
             return;
         }
@@ -205,7 +205,7 @@ impl Multi {
         let mut places = std::mem::take(&mut self.places);
         queue.clear();
         places.clear();
-        *self = Multi { queue, places, ..Multi::default() };
+        *self = MultiState { queue, places, ..MultiState::default() };
         SPARE.set(Some(self));
     }
 

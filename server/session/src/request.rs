@@ -15,7 +15,7 @@ pub enum ConnRequest {
     /// Handles SCRIPT DEBUG YES and SYNC.
     Debug,
     /// Passes a second handle to the client's socket to the callback. The client must wait with
-    /// [`Wait::HandedOver`](super::wait::Wait::HandedOver).
+    /// [`WaitCondition::HandedOver`](super::wait::WaitCondition::HandedOver).
     ShareSocket(Box<dyn FnOnce(os::Socket) + Send + Sync>),
     /// Answers the master's REPLCONF GETACK.
     AckMaster,
@@ -61,7 +61,7 @@ pub struct ReplicaHandshake {
     /// The replica has neither save points nor an AOF.
     pub persists_nothing: bool,
     /// The modules that the replica supports. Only Balas replicas report them.
-    pub modules: protocol::Modules,
+    pub modules: protocol::ModuleSet,
     /// The node ID of the replica in a cluster.
     pub node_id: Option<String>,
 }

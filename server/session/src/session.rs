@@ -1,13 +1,13 @@
 //! The state of a client that commands can use.
 
-mod ending;
+mod command_end;
 mod login;
 mod interests;
 
-pub use ending::ReplyMode;
+pub use command_end::ReplyMode;
 
 use crate::{
-    BlockedOn, ConnRequest, Debugger, Multi, Receipt, ReplicaHandshake, SharedString, Subscriptions, Ticket,
+    BlockedOn, ConnRequest, Debugger, MultiState, Receipt, ReplicaHandshake, SharedString, Subscriptions, CommitTicket,
     TrackingOptions,
 };
 use acl::{Acl, User, UserConnectionGuard};
@@ -115,7 +115,7 @@ pub struct Session {
     pub(crate) flags: SessionFlags,
     /// The authenticated user; `None` for the master and the AOF, which may do everything.
     pub(crate) user: Option<Arc<User>>,
-    /// The [fingerprint](acl::Hash::fingerprint) of the password of the last AUTH.
+    /// The [fingerprint](acl::PasswordHash::fingerprint) of the password of the last AUTH.
     password_fingerprint: Option<u32>,
     /// Includes this connection in its user's connection count. `None` before authentication.
     pub(crate) membership: Option<UserConnectionGuard>,
@@ -135,14 +135,14 @@ pub struct Session {
     pub(crate) created_ms: i64,
     pub(crate) last_used_ms: i64,
     pub(crate) last_command: Option<&'static Command>,
-    pub(crate) totals: Totals,
+    pub(crate) totals: ClientTotals,
     /// The kind of server that originally logged the JSON writes replayed by this session.
     json_writer: JsonWriteOrigin,
     pub json_evidence: JsonEvidence,
     /// For each pending JSON write from the master, the mark to apply when logging it. A mark encodes Redis or Valkey
     /// semantics in the letter case of the command name.
     json_marks: Vec<Option<SemanticsMark>>,
-    pub(crate) multi: Option<Box<Multi>>,
+    pub(crate) multi: Option<Box<MultiState>>,
     /// Watched keys, with their databases.
     pub(crate) watched: Vec<(usize, Box<[u8]>)>,
     /// A watched key has changed, so EXEC will fail.
@@ -159,13 +159,13 @@ pub struct Session {
     /// A liveness token, with which a search on another thread detects that the client has disconnected.
     presence: Option<Arc<()>>,
     /// Identifies the keys that were awaiting indexing when the current command arrived, if it had to [wait for
-    /// them](crate::Wait::Backlog).
+    /// them](crate::WaitCondition::Backlog).
     pub(crate) stale_mark: Option<u64>,
     /// The write log offset after the client's last write. Used by WAIT and to decide when delayed replies can be sent.
     pub(crate) last_write_offset: u64,
     /// With synchronous replication, the writes that replicas must acknowledge before the client's latest replies are
     /// sent.
-    pub(crate) ticket: Ticket,
+    pub(crate) ticket: CommitTicket,
     /// The options that a replica has sent with REPLCONF.
     replica: Option<Box<ReplicaHandshake>>,
     /// Set if the next script will be debugged.
@@ -199,7 +199,7 @@ impl CommandFailure {
 
 /// A client's traffic and command counters since it connected.
 #[derive(Default)]
-pub(crate) struct Totals {
+pub(crate) struct ClientTotals {
     pub in_bytes: u64,
     pub out_bytes: u64,
     pub commands: u64,
@@ -234,7 +234,7 @@ impl Session {
     reader!(created_ms: i64);
     reader!(last_used_ms: i64);
     reader!(last_write_offset: u64);
-    reader!(ticket: Ticket);
+    reader!(ticket: CommitTicket);
     reader!(receipt: Option<&Weak<Receipt>>);
     reader!(replica: Option<&ReplicaHandshake>);
     reader!(debugger: Option<&Debugger>);
@@ -435,7 +435,7 @@ impl Session {
     /// Delays the client's latest replies at least until the in-sync replicas have acknowledged the writes up to
     /// `ticket`.
     #[inline]
-    pub fn await_commit(&mut self, ticket: Ticket) {
+    pub fn await_commit(&mut self, ticket: CommitTicket) {
         self.ticket.add(ticket);
     }
 

@@ -4,7 +4,7 @@
 #[derive(Clone, Default)]
 pub struct TrackingOptions {
     pub is_broadcast: bool,
-    pub opt: Option<TrackingOpt>,
+    pub opt: Option<CachingMode>,
     /// NOLOOP: do not notify this client of its own writes.
     pub no_loop: bool,
     /// REDIRECT: the ID and IO thread of the client that receives the invalidation messages.
@@ -17,7 +17,7 @@ pub struct TrackingOptions {
 
 /// OPTIN or OPTOUT: whether CLIENT CACHING includes or excludes the keys of the next command.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum TrackingOpt {
+pub enum CachingMode {
     In,
     Out,
 }
@@ -26,8 +26,8 @@ impl TrackingOptions {
     /// Whether the keys read by the current command must be tracked.
     pub fn remembers(&self) -> bool {
         let is_wanted = match self.opt {
-            Some(TrackingOpt::In) => self.caching,
-            Some(TrackingOpt::Out) => !self.caching,
+            Some(CachingMode::In) => self.caching,
+            Some(CachingMode::Out) => !self.caching,
             None => true,
         };
         is_wanted && !self.is_broadcast
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn caching_applies_to_one_command_or_one_transaction() {
-        let mut options = TrackingOptions { opt: Some(TrackingOpt::In), ..TrackingOptions::default() };
+        let mut options = TrackingOptions { opt: Some(CachingMode::In), ..TrackingOptions::default() };
         assert!(!options.remembers());
         options.caching = true;
         options.end_command(false, true);

@@ -11,23 +11,23 @@ use std::collections::VecDeque;
 /// The write log offset that must be committed (acknowledged by the in-sync replicas) before a reply or message is
 /// sent. The default ticket waits for nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Ticket {
+pub struct CommitTicket {
     pub offset: u64,
-    /// The term in which the ticket was issued. A term is one uninterrupted period as master (see `store::Commits`).
+    /// The term in which the ticket was issued. A term is one uninterrupted period as master (see `store::CommitTracker`).
     /// Offsets are comparable only within one term.
     pub term: u32,
     /// The reply confirms a write, so `min-sync-replicas` applies.
     pub confirms_write: bool,
 }
 
-impl Ticket {
+impl CommitTicket {
     #[inline]
     pub fn is_none(self) -> bool {
         self.offset == 0
     }
 
     /// Merges another ticket into this one. If the terms differ, the earlier one wins, because its writes may be lost.
-    pub fn add(&mut self, other: Ticket) {
+    pub fn add(&mut self, other: CommitTicket) {
         if self.is_none() || !other.is_none() && other.term < self.term {
             *self = other;
         } else if other.term == self.term {
@@ -37,8 +37,8 @@ impl Ticket {
     }
 
     /// Returns the ticket for clients that only observe these writes, to which `min-sync-replicas` does not apply.
-    pub fn for_readers(self) -> Ticket {
-        Ticket { confirms_write: false, ..self }
+    pub fn for_readers(self) -> CommitTicket {
+        CommitTicket { confirms_write: false, ..self }
     }
 }
 
@@ -46,7 +46,7 @@ impl Ticket {
 #[derive(Default)]
 pub struct UncommittedOutput {
     /// Each ticket with the output position at which it starts to apply, on the same scale as `sent_bytes`.
-    tickets: VecDeque<(u64, Ticket)>,
+    tickets: VecDeque<(u64, CommitTicket)>,
     sent_bytes: u64,
 }
 
@@ -57,7 +57,7 @@ impl UncommittedOutput {
     }
 
     /// Holds the output beyond the first `free_bytes` until `ticket` is committed.
-    pub(crate) fn hold(&mut self, free_bytes: usize, ticket: Ticket) {
+    pub(crate) fn hold(&mut self, free_bytes: usize, ticket: CommitTicket) {
         let position = self.sent_bytes + free_bytes as u64;
         match self.tickets.back_mut() {
             Some((at, last)) if *at == position => last.add(ticket),
@@ -66,7 +66,7 @@ impl UncommittedOutput {
         }
     }
 
-    pub fn first(&self) -> Option<Ticket> {
+    pub fn first(&self) -> Option<CommitTicket> {
         self.tickets.front().map(|(_, ticket)| *ticket)
     }
 

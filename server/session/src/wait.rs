@@ -4,7 +4,7 @@ use keyspace::Type;
 
 /// The event that a suspended client is waiting for. This type is `Copy` because it is part of every command's result.
 #[derive(Clone, Copy)]
-pub enum Wait {
+pub enum WaitCondition {
     /// Waits until `replicas` replicas have acknowledged the write log up to `offset` (WAIT, WAITAOF). If `is_required`
     /// is set, as for CLUSTER SETSLOT, the reply is OK or an error instead of a count.
     Replicas {
@@ -54,10 +54,10 @@ pub enum Wait {
     Answered,
 }
 
-impl Wait {
+impl WaitCondition {
     /// The wait for SHUTDOWN. It never completes by itself: either the process exits, or the shutdown fails and sends
     /// an error.
-    pub const SHUTDOWN: Wait = Wait::Replicas {
+    pub const SHUTDOWN: WaitCondition = WaitCondition::Replicas {
         replicas: usize::MAX,
         offset: u64::MAX,
         deadline_ms: None,
@@ -67,43 +67,43 @@ impl Wait {
 
     /// Whether the client is blocked in WAIT or WAITAOF.
     pub fn is_for_replicas(&self) -> bool {
-        matches!(self, Wait::Replicas { offset, .. } if *offset != u64::MAX)
+        matches!(self, WaitCondition::Replicas { offset, .. } if *offset != u64::MAX)
     }
 
     /// Whether the command is retried from the start after the wait.
     fn repeats_command(&self) -> bool {
         matches!(
             self,
-            Wait::Unpaused
-                | Wait::Stalled
-                | Wait::SlotHeld { .. }
-                | Wait::Exclusive
-                | Wait::Backlog
-                | Wait::Compression
+            WaitCondition::Unpaused
+                | WaitCondition::Stalled
+                | WaitCondition::SlotHeld { .. }
+                | WaitCondition::Exclusive
+                | WaitCondition::Backlog
+                | WaitCondition::Compression
         )
     }
 
     /// Whether a `search` thread is working for the client, and will end the wait with a message to its IO thread.
     pub fn is_for_search(&self) -> bool {
-        matches!(self, Wait::Search | Wait::Backlog)
+        matches!(self, WaitCondition::Search | WaitCondition::Backlog)
     }
 
     /// Whether the client's IO thread must poll for the end of the wait.
     pub fn is_polled(&self) -> bool {
         self.repeats_command() && !self.is_for_search()
-            || matches!(self, Wait::Replicas { .. } | Wait::Snapshot { .. } | Wait::Answered)
+            || matches!(self, WaitCondition::Replicas { .. } | WaitCondition::Snapshot { .. } | WaitCondition::Answered)
     }
 
     /// Whether the wait is part of a running command, as opposed to a pause between commands.
     pub fn is_inside_command(&self) -> bool {
-        !self.repeats_command() && !matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::Indexing)
+        !self.repeats_command() && !matches!(self, WaitCondition::Delayed | WaitCondition::LoginFailed | WaitCondition::Indexing)
     }
 
     /// Whether reading from the client's socket is suspended during the wait.
     pub fn stops_reading(&self) -> bool {
         matches!(
             self,
-            Wait::Delayed | Wait::LoginFailed | Wait::Indexing | Wait::HandedOver | Wait::Compression
+            WaitCondition::Delayed | WaitCondition::LoginFailed | WaitCondition::Indexing | WaitCondition::HandedOver | WaitCondition::Compression
         )
     }
 }

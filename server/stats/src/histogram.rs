@@ -26,19 +26,19 @@ const PER_GROUP: usize = 128;
 /// histogram takes 24 KB.
 #[derive(Default)]
 pub struct Histogram {
-    groups: Box<[OnceLock<Box<Group>>; BUCKETS.div_ceil(PER_GROUP)]>,
+    groups: Box<[OnceLock<Box<BucketGroup>>; BUCKETS.div_ceil(PER_GROUP)]>,
 }
 
-type Group = [Counter; PER_GROUP];
+type BucketGroup = [Counter; PER_GROUP];
 
 /// Returns a zeroed group of buckets. Groups are allocated in batches: defragmentation cannot move them, so groups
 /// scattered among keys would each pin a page.
 #[cold]
-fn empty_group() -> Box<Group> {
+fn empty_group() -> Box<BucketGroup> {
     const BATCH: usize = 32;
     thread_local! {
         #[expect(clippy::vec_box, reason = "the boxes are handed out")]
-        static SPARE: RefCell<Vec<Box<Group>>> = const { RefCell::new(Vec::new()) };
+        static SPARE: RefCell<Vec<Box<BucketGroup>>> = const { RefCell::new(Vec::new()) };
     }
     SPARE.with_borrow_mut(|spare| {
         if spare.is_empty() {
@@ -83,14 +83,14 @@ impl Histogram {
 }
 
 /// The sum of the histograms of several threads.
-pub struct Distribution {
+pub struct MergedHistogram {
     /// The index and count of each non-empty bucket, in ascending index order.
     counts: Vec<(usize, u64)>,
     total: u64,
 }
 
-impl Distribution {
-    pub fn of<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Distribution {
+impl MergedHistogram {
+    pub fn of<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> MergedHistogram {
         let histograms = Vec::from_iter(histograms);
         let mut counts = Vec::new();
         for (group, first) in (0..BUCKETS).step_by(PER_GROUP).enumerate() {
@@ -104,7 +104,7 @@ impl Distribution {
             }
             counts.extend((first..).zip(sums.iter().copied()).filter(|&(_, sum)| sum > 0));
         }
-        Distribution { total: counts.iter().map(|&(_, count)| count).sum(), counts }
+        MergedHistogram { total: counts.iter().map(|&(_, count)| count).sum(), counts }
     }
 
     pub fn total(&self) -> u64 {
@@ -179,7 +179,7 @@ mod tests {
         for (nanos, calls) in [(500, 1), (1030, 1), (1032, 2), (40_000, 3), (700_000_000, 1), (u64::MAX, 1)] {
             times.add(nanos, calls);
         }
-        let rows = Distribution::of([&times].into_iter()).by_doublings();
+        let rows = MergedHistogram::of([&times].into_iter()).by_doublings();
         assert_eq!(rows, [(1, 2), (2, 4), (66, 7), (1_073_741, 9)]);
     }
 
@@ -189,7 +189,7 @@ mod tests {
         one.add(100, 98);
         other.add(1000, 1);
         other.add(u64::MAX, 1);
-        let all = Distribution::of([&one, &other].into_iter());
+        let all = MergedHistogram::of([&one, &other].into_iter());
         assert_eq!(all.total(), 100);
         assert_eq!(all.percentile(0.0), 100);
         assert_eq!(all.percentile(50.0), 100);

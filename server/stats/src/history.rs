@@ -9,7 +9,7 @@ pub const READINGS_MAX: usize = (3_600_000 / HISTORY_PERIOD_MS) as usize;
 
 /// Counters since startup or CONFIG RESETSTAT.
 #[derive(Clone, Copy, Default)]
-pub struct Traffic {
+pub struct TrafficCounters {
     pub commands: u64,
     pub hits: u64,
     pub misses: u64,
@@ -35,13 +35,13 @@ pub struct LoadSample {
     pub p99_micros: Option<u64>,
     /// The unacknowledged bytes of the replica that lags most. `None` without replicas.
     pub replica_lag_bytes: Option<u64>,
-    pub traffic: Traffic,
+    pub traffic: TrafficCounters,
 }
 
 impl LoadSample {
     /// Returns a counter's per-second rate since `earlier`. If the counter has decreased, it is assumed to have been
     /// reset to 0.
-    pub fn rate_since(&self, earlier: &LoadSample, counter: fn(&Traffic) -> u64) -> f64 {
+    pub fn rate_since(&self, earlier: &LoadSample, counter: fn(&TrafficCounters) -> u64) -> f64 {
         let (before, after) = (counter(&earlier.traffic), counter(&self.traffic));
         let elapsed_ms = (self.steady_ms - earlier.steady_ms).max(1);
         after.checked_sub(before).unwrap_or(after) as f64 * 1000.0 / elapsed_ms as f64
@@ -49,9 +49,9 @@ impl LoadSample {
 }
 
 #[derive(Default)]
-pub struct History(Mutex<VecDeque<LoadSample>>);
+pub struct LoadHistory(Mutex<VecDeque<LoadSample>>);
 
-impl History {
+impl LoadHistory {
     /// Adds a sample, dropping the oldest if the history is full. Must be called every [`HISTORY_PERIOD_MS`].
     pub fn record(&self, reading: LoadSample) {
         let mut readings = self.0.lock();
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     fn reading(steady_ms: i64, commands: u64) -> LoadSample {
-        LoadSample { steady_ms, traffic: Traffic { commands, ..Traffic::default() }, ..LoadSample::default() }
+        LoadSample { steady_ms, traffic: TrafficCounters { commands, ..TrafficCounters::default() }, ..LoadSample::default() }
     }
 
     #[test]
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn the_oldest_readings_are_dropped() {
-        let history = History::default();
+        let history = LoadHistory::default();
         (1..=1000).for_each(|steady_ms| history.record(reading(steady_ms, 0)));
         let readings = history.readings();
         assert_eq!((readings.len(), readings[0].steady_ms), (720, 281));

@@ -59,11 +59,11 @@ impl Series {
 }
 
 #[derive(Default)]
-pub struct Latency {
+pub struct LatencyMonitor {
     events: Mutex<BTreeMap<Event, Series>>,
 }
 
-impl Latency {
+impl LatencyMonitor {
     /// Records an event if it took at least as long as the threshold. A threshold of 0 turns the monitor off.
     #[inline]
     pub fn note(&self, threshold_ms: u64, event: Event, micros: u64) {

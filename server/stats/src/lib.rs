@@ -17,8 +17,8 @@ mod transfer;
 
 pub use commandlog::LogKind;
 pub use expiry::ExpirySample;
-pub use histogram::Distribution;
-pub use history::{HISTORY_PERIOD_MS, LoadSample, READINGS_MAX, Traffic};
+pub use histogram::MergedHistogram;
+pub use history::{HISTORY_PERIOD_MS, LoadSample, READINGS_MAX, TrafficCounters};
 pub use slots::SlotCounters;
 
 use command_table::table;
@@ -135,7 +135,7 @@ pub struct ThreadStats {
     pub exclusive_needs: Counter,
     /// The time that commands have spent waiting for or holding exclusive access. It is never reset.
     pub exclusive_nanos: Counter,
-    slots: OnceLock<Box<slots::AllSlots>>,
+    slots: OnceLock<Box<slots::CountersBySlot>>,
     /// Whether `latency-tracking` is on.
     tracks_times: AtomicBool,
 }
@@ -203,14 +203,14 @@ pub struct Stats {
     /// The number of consecutive failed AOF rewrites.
     pub failed_rewrites: AtomicU64,
     pub expiry: expiry::ExpiryStats,
-    pub transfer: transfer::Transfer,
+    pub transfer: transfer::TransferProgress,
     pub peak_memory_bytes: AtomicU64,
     /// The memory in use right after startup.
     pub startup_memory_bytes: AtomicU64,
-    pub latency: latency::Latency,
+    pub latency: latency::LatencyMonitor,
     pub commandlog: commandlog::CommandLog,
     pub hotkeys: hotkeys::HotKeys,
-    pub history: history::History,
+    pub history: history::LoadHistory,
     errors: Mutex<std::collections::BTreeMap<Vec<u8>, u64>>,
     rates: Mutex<Rates>,
 }
@@ -261,11 +261,11 @@ impl Stats {
     }
 
     /// Returns a command's latency distribution, or `None` if no latencies have been recorded.
-    pub fn times(&self, id: usize) -> Option<Distribution> {
+    pub fn times(&self, id: usize) -> Option<MergedHistogram> {
         let threads = self.threads.lock();
         let mut counted = threads.iter().filter_map(|thread| thread.commands[id].times.get()).peekable();
         counted.peek()?;
-        Some(Distribution::of(counted)).filter(|times| times.total() > 0)
+        Some(MergedHistogram::of(counted)).filter(|times| times.total() > 0)
     }
 
     /// Returns the maximum of a counter over all threads.

@@ -19,12 +19,12 @@ impl SlotCounters {
     }
 }
 
-pub(crate) type AllSlots = [SlotCounters; SLOT_COUNT];
+pub(crate) type CountersBySlot = [SlotCounters; SLOT_COUNT];
 
 impl ThreadStats {
     /// Returns the counters of all slots. They are created when they are first used.
     #[inline]
-    pub fn slots(&self) -> &AllSlots {
+    pub fn slots(&self) -> &CountersBySlot {
         self.slots.get_or_init(|| {
             let counters: Box<[SlotCounters]> = Slot::all().map(|_| SlotCounters::default()).collect();
             counters.try_into().unwrap_or_else(|_| unreachable!("there is one for each slot"))

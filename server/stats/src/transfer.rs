@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 #[derive(Default)]
-pub struct Transfer {
+pub struct TransferProgress {
     /// 0 if the master has not announced the size.
     pub total_bytes: AtomicU64,
     pub read_bytes: AtomicU64,
@@ -11,7 +11,7 @@ pub struct Transfer {
     pub last_read_ms: AtomicI64,
 }
 
-impl Transfer {
+impl TransferProgress {
     /// Starts tracking a transfer, of which `read_bytes` have already arrived.
     pub fn begin(&self, total_bytes: u64, read_bytes: usize) {
         self.total_bytes.store(total_bytes, Relaxed);

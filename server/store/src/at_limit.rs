@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn policy_role_and_import_mode_decide() {
-        let mut settings = Settings::from_values(&config::Values::default());
+        let mut settings = Settings::from_values(&config::ParamValues::default());
         for (policy, import_mode, on_master, on_replica_with_limit) in [
             (Policy::AllkeysLru, false, Evict, Evict),
             (Policy::AllkeysLru, true, Refuse, Evict),

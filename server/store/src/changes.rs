@@ -15,9 +15,9 @@ use keyspace::{Db, Keyspace, SlotGuard};
 use protocol::Slot;
 use threads::{ExclusiveProof, SoleAccess};
 
-/// A change to one slot of a database. It is reported after it is applied, except for [`Change::Emptying`].
+/// A change to one slot of a database. It is reported after it is applied, except for [`KeyspaceChange::Emptying`].
 #[derive(Clone, Copy)]
-pub(crate) enum Change<'k> {
+pub(crate) enum KeyspaceChange<'k> {
     Key(&'k [u8], ChangeKind),
     /// All keys in the slot are about to be removed.
     Emptying,
@@ -39,11 +39,11 @@ impl Dataset {
     }
 
     /// Reports a change to all observers, which add their messages to `effects`.
-    pub(crate) fn record_change(&self, slot: &mut SlotGuard<'_>, change: Change<'_>, effects: &mut Effects) {
+    pub(crate) fn record_change(&self, slot: &mut SlotGuard<'_>, change: KeyspaceChange<'_>, effects: &mut Effects) {
         let db = slot.db_index();
         match change {
-            Change::Key(_, ChangeKind::Quiet) => {}
-            Change::Key(key, kind) => {
+            KeyspaceChange::Key(_, ChangeKind::Quiet) => {}
+            KeyspaceChange::Key(key, kind) => {
                 if db == 0 && self.indexes.is_any() {
                     self.index_change(slot, key, kind, effects);
                 }
@@ -54,7 +54,7 @@ impl Dataset {
                     effects.note_ready(db, key);
                 }
             }
-            Change::Leaving => {
+            KeyspaceChange::Leaving => {
                 let Some(side) = slot.side() else { return };
                 for (key, _) in side.watched.iter() {
                     self.watches.touch(side, key);
@@ -66,10 +66,10 @@ impl Dataset {
                     self.tracking.changed(slot, &key, false, &mut effects.tracked);
                 }
             }
-            Change::Emptying | Change::Filled { .. } => {
+            KeyspaceChange::Emptying | KeyspaceChange::Filled { .. } => {
                 let Some(side) = slot.side() else { return };
                 let is_changed = |(key, _): &(&[u8], _)| match change {
-                    Change::Filled { now_ms } => slot.get(key).is_some_and(|entry| !entry.is_expired(now_ms)),
+                    KeyspaceChange::Filled { now_ms } => slot.get(key).is_some_and(|entry| !entry.is_expired(now_ms)),
                     _ => slot.get(key).is_some(),
                 };
                 for (key, _) in side.watched.iter().filter(is_changed) {
@@ -85,7 +85,7 @@ impl Dataset {
     pub fn record_leaving(&self, slot: Slot) {
         let mut effects = Effects::default();
         for db in self.keyspace.dbs().iter().filter(|db| db.is_used(slot)) {
-            self.record_change(&mut db.lock(slot), Change::Leaving, &mut effects);
+            self.record_change(&mut db.lock(slot), KeyspaceChange::Leaving, &mut effects);
         }
         self.send_invalidations(&mut effects.tracked);
     }
@@ -97,10 +97,10 @@ impl Dataset {
         &self,
         sole: &SoleAccess<'_>,
         db: &Db,
-        change: Change<'_>,
+        change: KeyspaceChange<'_>,
         effects: &mut Effects,
     ) {
-        if let Change::Emptying = change {
+        if let KeyspaceChange::Emptying = change {
             // A single flush message invalidates all keys, including those cached as nonexistent.
             self.tracking.forget_all(sole, db);
             effects.tracked.flush();
@@ -118,7 +118,7 @@ impl Dataset {
 
     /// Records a change to all databases that was not made by a command. Blocked clients stay blocked until the next
     /// write to their keys.
-    fn record_dataset(&self, sole: &SoleAccess<'_>, change: Change<'_>) {
+    fn record_dataset(&self, sole: &SoleAccess<'_>, change: KeyspaceChange<'_>) {
         let mut effects = Effects::default();
         for db in self.keyspace.dbs().iter() {
             self.record_database(sole, db, change, &mut effects);
@@ -130,19 +130,19 @@ impl Dataset {
     pub fn empty(&self, sole: &SoleAccess<'_>) {
         self.indexes.clear();
         self.restore.replace(None);
-        self.record_dataset(sole, Change::Emptying);
+        self.record_dataset(sole, KeyspaceChange::Emptying);
         lazyfree::drop_old_tables(self.keyspace.dbs().iter().flat_map(Db::take_all).collect());
         self.keyspace.forget_dictionary_if_empty();
     }
 
     /// Records that the keys have been loaded from a snapshot.
     pub fn record_load(&self, sole: &SoleAccess<'_>) {
-        self.record_dataset(sole, Change::Filled { now_ms: os::data_clock::now_ms() });
+        self.record_dataset(sole, KeyspaceChange::Filled { now_ms: os::data_clock::now_ms() });
     }
 
     /// Swaps all keys with `other`.
     pub fn swap_keys(&self, proof: ExclusiveProof<'_>, other: &Keyspace) {
-        self.record_dataset(&proof.into(), Change::Emptying);
+        self.record_dataset(&proof.into(), KeyspaceChange::Emptying);
         self.keyspace.swap_all(other);
         self.record_load(&proof.into());
     }

@@ -1,5 +1,5 @@
 //! Tracks which writes are *committed*: acknowledged by every replica that a synchronous master waits for. Output that
-//! depends on uncommitted writes gets a [`Ticket`], and is held in its connection.
+//! depends on uncommitted writes gets a [`CommitTicket`], and is held in its connection.
 //!
 //! ```text
 //!  write log ──────── committed ─────┬─ slot 7 ─── slot 9 ──── end
@@ -8,7 +8,7 @@
 
 use parking_lot::Mutex;
 use protocol::{SLOT_COUNT, Slot};
-use session::Ticket;
+use session::CommitTicket;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
@@ -27,7 +27,7 @@ pub enum CommitStatus {
     Unknown,
 }
 
-pub struct Commits {
+pub struct CommitTracker {
     is_on: AtomicBool,
     /// The number of the current *term*: one uninterrupted period as master. Incremented whenever this node stops being
     /// a master.
@@ -52,9 +52,9 @@ pub struct Commits {
     errors: AtomicU64,
 }
 
-impl Default for Commits {
-    fn default() -> Commits {
-        Commits {
+impl Default for CommitTracker {
+    fn default() -> CommitTracker {
+        CommitTracker {
             is_on: AtomicBool::new(false),
             term: AtomicU32::new(1),
             ended: Mutex::default(),
@@ -71,7 +71,7 @@ impl Default for Commits {
     }
 }
 
-impl Commits {
+impl CommitTracker {
     session::reader!(atomic waiting_clients: i64);
     session::reader!(atomic errors: u64);
 
@@ -123,20 +123,20 @@ impl Commits {
     /// Returns the ticket for output that depends on the log up to `offset`. The ticket is empty if that offset is
     /// already committed.
     #[inline]
-    pub fn ticket(&self, term: u32, offset: u64, confirms_write: bool) -> Ticket {
+    pub fn ticket(&self, term: u32, offset: u64, confirms_write: bool) -> CommitTicket {
         debug_assert!(term <= self.term.load(SeqCst), "a ticket is of a term that has not begun");
-        let ticket = Ticket { offset, term, confirms_write };
-        if self.commit_status(ticket) == CommitStatus::Committed { Ticket::default() } else { ticket }
+        let ticket = CommitTicket { offset, term, confirms_write };
+        if self.commit_status(ticket) == CommitStatus::Committed { CommitTicket::default() } else { ticket }
     }
 
     /// Returns the ticket for output that may depend on any write so far.
     #[inline]
-    pub fn ticket_for_all(&self, log: &WriteLog) -> Ticket {
-        self.term().map_or(Ticket::default(), |term| self.ticket(term, log.end(), false))
+    pub fn ticket_for_all(&self, log: &WriteLog) -> CommitTicket {
+        self.term().map_or(CommitTicket::default(), |term| self.ticket(term, log.end(), false))
     }
 
     #[inline]
-    pub fn commit_status(&self, ticket: Ticket) -> CommitStatus {
+    pub fn commit_status(&self, ticket: CommitTicket) -> CommitStatus {
         if ticket.term != self.term.load(SeqCst) {
             let (term, committed) = *self.ended.lock();
             let is_committed = ticket.is_none() || ticket.term == term && ticket.offset <= committed;

@@ -8,7 +8,7 @@ use crate::memory_policy::{DefragAssist, DefragPace, URGENT_PERCENT};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::Keyspace;
-use keyspace::defrag::{DefragCounts, DefragPass, IsSparse, PassStatus};
+use keyspace::defrag::{DefragCounts, DefragPass, SparsePagePredicate, PassStatus};
 use os::{clock, memory};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -30,11 +30,11 @@ pub struct Defrag {
     debt: AtomicUsize,
     /// The number of evicted keys when the debt was last raised.
     evicted_keys: AtomicU64,
-    history: Mutex<History>,
+    history: Mutex<PassStats>,
 }
 
 #[derive(Default)]
-struct History {
+struct PassStats {
     tally: DefragCounts,
     running_since: Option<Instant>,
     earlier_passes: Duration,
@@ -83,7 +83,7 @@ impl Defrag {
 
     /// Continues the pass for a short time.
     pub fn step(&self, keyspace: &Keyspace, settings: &Settings) -> PassStatus {
-        let is_sparse: IsSparse = if settings.defrag_always { |_| true } else { memory::is_in_sparse_page };
+        let is_sparse: SparsePagePredicate = if settings.defrag_always { |_| true } else { memory::is_in_sparse_page };
         let blocks = settings.defrag_step_blocks.min(MAX_STEP_BLOCKS);
         let mut tally = DefragCounts::default();
         let mut pass = self.pass.lock();
@@ -145,9 +145,9 @@ impl Defrag {
     /// Resets the counters, for CONFIG RESETSTAT.
     pub fn reset(&self) {
         let mut history = self.history.lock();
-        *history = History {
+        *history = PassStats {
             running_since: history.running_since.map(|_| clock::monotonic()),
-            ..History::default()
+            ..PassStats::default()
         };
     }
 }

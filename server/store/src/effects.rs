@@ -6,7 +6,7 @@ use protocol::{Argv, Reply, Resp, Slot};
 use session::{Delivery, LargeArguments, Session, SessionFlags, reader};
 use std::collections::VecDeque;
 use std::ops::Range;
-use write_log::{Audience, Part, WriteLog};
+use write_log::{Audience, RangeHandling, WriteLog};
 
 /// A log buffer larger than this is freed after use.
 const KEPT_BYTES: usize = 64 * 1024;
@@ -60,7 +60,7 @@ pub struct Effects {
     /// The commands to be logged, in RESP.
     stream: Vec<u8>,
     /// Ranges of `stream` meant only for the AOF or only for replicas, and the insertion points of large arguments.
-    parts: Vec<(Range<usize>, Part)>,
+    parts: Vec<(Range<usize>, RangeHandling)>,
     /// The destination of subsequently logged commands: the AOF, replicas or both.
     audience: Audience,
     /// The large arguments of the command, or of the transaction's commands.
@@ -377,7 +377,7 @@ impl Effects {
         let start = self.stream.len();
         if self.audience != Audience::All {
             write_command(&mut self.stream, args);
-            self.parts.push((start..self.stream.len(), Part::For(self.audience)));
+            self.parts.push((start..self.stream.len(), RangeHandling::For(self.audience)));
         } else if self.large.is_empty() {
             write_command(&mut self.stream, args);
         } else {
@@ -394,7 +394,7 @@ impl Effects {
         for arg in args {
             stream.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
             match self.large.shared(arg) {
-                Some(shared) => self.parts.push((stream.len()..stream.len(), Part::Shared(shared))),
+                Some(shared) => self.parts.push((stream.len()..stream.len(), RangeHandling::Shared(shared))),
                 None => stream.extend_from_slice(arg),
             }
             stream.extend_from_slice(b"\r\n");
@@ -429,7 +429,7 @@ impl Effects {
     fn append_parts(&mut self, log: &WriteLog, databases: (usize, usize), commands: usize) -> u64 {
         self.follow_up = 0..0;
         let unstored =
-            self.parts.iter().filter(|(_, part)| matches!(part, Part::For(Audience::Replicas))).count();
+            self.parts.iter().filter(|(_, part)| matches!(part, RangeHandling::For(Audience::Replicas))).count();
         let audience = if unstored == commands { Audience::Replicas } else { Audience::All };
         log.append_parts(databases, (commands != 1).then_some(audience), &self.stream, self.parts.drain(..))
     }

@@ -7,7 +7,7 @@ use crate::{Dataset, MemoryLimitAction, headroom, import_overshoot_bytes};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::access::{self, LfuConfig};
-use keyspace::evict::{EvictionConfig, Evictor, NoVictim, Victim};
+use keyspace::evict::{EvictionConfig, Evictor, NoVictimReason, Victim};
 use lock_order::Level;
 use parking_lot::Mutex;
 use stats::latency::Event;
@@ -329,8 +329,8 @@ fn evict(
                 Ok(victim) => {
                     timed(data, settings, Event::EvictionDel, || delete(data, victim, effects, changes))
                 }
-                Err(NoVictim::NoneAllowed) => return EvictResult::Failed,
-                Err(NoVictim::GaveUp) => return EvictResult::InProgress,
+                Err(NoVictimReason::NoneAllowed) => return EvictResult::Failed,
+                Err(NoVictimReason::GaveUp) => return EvictResult::InProgress,
             }
         }
         if slice.is_some_and(|slice| started.elapsed() > slice) {

@@ -7,7 +7,7 @@
 use crate::Dataset;
 use crate::budget::TimeBudget;
 use crate::effects::Effects;
-use keyspace::expire::{ExpireCycle, ExpireStepStats, FieldCycle, StreamCycle};
+use keyspace::expire::{ExpireCycle, ExpireStepStats, FieldExpireCycle, IdmpExpireCycle};
 use keyspace::{Db, Entry, SlotGuard};
 use os::data_clock;
 use stats::ExpirySample;
@@ -230,7 +230,7 @@ impl Dataset {
     /// Removes expired hash fields for up to `length`, starting with the hash that has the earliest expiry. Returns
     /// true if time ran out first.
     fn expire_fields(&self, now_ms: i64, length: Duration) -> bool {
-        let mut cycle = FieldCycle::begin(&self.keyspace, now_ms);
+        let mut cycle = FieldExpireCycle::begin(&self.keyspace, now_ms);
         let effects = &mut Effects::default();
         let budget = TimeBudget::starting_now(length, self.gate.threads());
         while !cycle.is_done() {
@@ -289,7 +289,7 @@ impl Dataset {
 
     /// Removes expired idempotency (IDMP) records from streams. Returns whether all streams were visited. The removals
     /// are not logged; replicas expire their own records.
-    pub fn expire_idmp_records(&self, cycle: &mut StreamCycle, now_ms: i64, length: Duration) -> bool {
+    pub fn expire_idmp_records(&self, cycle: &mut IdmpExpireCycle, now_ms: i64, length: Duration) -> bool {
         /// The maximum number of records removed per lock acquisition.
         const RECORDS: usize = 1000;
         if !self.keyspace.dbs().iter().any(|db| db.has_extended_streams()) {

@@ -4,7 +4,7 @@
 use crate::Dataset;
 use crate::effects::Effects;
 use crate::expire::{DbKey, ExpireResult, STEP};
-use keyspace::expire::StreamCycle;
+use keyspace::expire::IdmpExpireCycle;
 use keyspace::table::Item;
 use keyspace::{Db, Entry};
 use protocol::Slot;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// Keys ordered by their [`first_deadline_ms`]. After a key is processed, it is requeued if it has another overdue
 /// deadline.
-type Queue = BTreeSet<(i64, DbKey)>;
+type ExpiryQueue = BTreeSet<(i64, DbKey)>;
 
 /// Returns the earliest deadline of a key and its fields, if it has passed.
 fn first_deadline_ms(entry: &Entry, now_ms: i64) -> Option<i64> {
@@ -41,12 +41,12 @@ impl Dataset {
         } else {
             self.expire_in_order(self.find_expired(now_ms), now_ms, effects, || self.may_expire_now())
         };
-        self.expire_idmp_records(&mut StreamCycle::default(), now_ms, Duration::MAX);
+        self.expire_idmp_records(&mut IdmpExpireCycle::default(), now_ms, Duration::MAX);
         ExpireResult { expired_keys: effects.expired, is_behind: !is_complete }
     }
 
-    fn find_expired(&self, now_ms: i64) -> Queue {
-        let mut queue = Queue::new();
+    fn find_expired(&self, now_ms: i64) -> ExpiryQueue {
+        let mut queue = ExpiryQueue::new();
         for db in self.keyspace.dbs() {
             for key_counts in [db.expiring_key_counts(), db.timed_key_counts()].into_iter().flatten() {
                 let mut next = 0;
@@ -59,7 +59,7 @@ impl Dataset {
         queue
     }
 
-    fn find_expired_in_slot(&self, db: &Db, slot: Slot, now_ms: i64, queue: &mut Queue) {
+    fn find_expired_in_slot(&self, db: &Db, slot: Slot, now_ms: i64, queue: &mut ExpiryQueue) {
         let mut cursor = 0;
         while !db.is_hidden(slot) {
             let _no_exclusive = self.gate.enter_background();
@@ -81,7 +81,7 @@ impl Dataset {
     /// `may_expire` returned false.
     fn expire_in_order(
         &self,
-        mut queue: Queue,
+        mut queue: ExpiryQueue,
         now_ms: i64,
         effects: &mut Effects,
         may_expire: impl Fn() -> bool,

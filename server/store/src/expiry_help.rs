@@ -7,7 +7,7 @@
 use crate::Dataset;
 use crate::effects::Effects;
 use crate::expire::{BACKLOG_PERCENT, STEP};
-use keyspace::expire::{ExpireCycle, FieldCycle};
+use keyspace::expire::{ExpireCycle, FieldExpireCycle};
 use keyspace::{Db, SlotGuard};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -121,7 +121,7 @@ fn owed_for(changes: u64, took: Duration) -> usize {
 }
 
 fn remove_fields(data: &Dataset, owed: usize, now_ms: i64, effects: &mut Effects) {
-    let mut cycle = FieldCycle::begin(&data.keyspace, now_ms);
+    let mut cycle = FieldExpireCycle::begin(&data.keyspace, now_ms);
     let mut fields = 0;
     while fields < owed && !cycle.is_done() {
         cycle.step(&data.keyspace, now_ms, |slot, key| {

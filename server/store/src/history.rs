@@ -11,7 +11,7 @@ use protocol::lineage::{FileOrigin, Lineage, Term};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use threads::ExclusiveProof;
-use write_log::{Backlog, WriteLog};
+use write_log::{BacklogState, WriteLog};
 
 /// The current and previous replication IDs. A replica must present one of them to get a partial resync.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -179,7 +179,7 @@ impl Dataset {
     /// Records that another node, either the master or a replica, knows the replication ID.
     pub fn share_history(&self) {
         self.history.is_shared.store(true, Relaxed);
-        self.log.set_backlog(Backlog::InUse);
+        self.log.set_backlog(BacklogState::InUse);
     }
 
     /// Records that a backup contains the replication ID, so a replica could be seeded from that backup.
@@ -225,7 +225,7 @@ impl Dataset {
         } else {
             ids.replid2.clone_from(replid);
             ids.second_offset = *offset as i64 + 1;
-            self.log.set_backlog(if is_shared { Backlog::Offered } else { Backlog::Absent });
+            self.log.set_backlog(if is_shared { BacklogState::Offered } else { BacklogState::Absent });
         }
         drop(ids);
         self.restart_log(proof, *offset, *stream_db);

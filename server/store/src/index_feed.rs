@@ -15,7 +15,7 @@ use keyspace::{Entry, SlotGuard};
 use os::{data_clock, memory};
 use persistence::index_catalog::Catalog;
 use protocol::Slot;
-use search::{Definition, Document, KeyType, Source};
+use search::{Definition, Document, KeyType, SourceValue};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -65,15 +65,15 @@ pub fn with_source<R>(
     definition: &Definition,
     entry: &Entry,
     now_ms: i64,
-    read: impl FnOnce(Source<'_>) -> R,
+    read: impl FnOnce(SourceValue<'_>) -> R,
 ) -> Option<R> {
     match definition.key_type() {
         _ if entry.is_expired(now_ms) => None,
         KeyType::Hash => {
             let hash = entry.collection::<HashValue>().filter(|hash| !hash.live(now_ms).is_empty());
-            hash.map(|hash| read(Source::Hash { hash: &hash, now_ms }))
+            hash.map(|hash| read(SourceValue::Hash { hash: &hash, now_ms }))
         }
-        KeyType::Json => entry.collection::<JsonValue>().map(|json| read(Source::Json(json.root()))),
+        KeyType::Json => entry.collection::<JsonValue>().map(|json| read(SourceValue::Json(json.root()))),
     }
 }
 

@@ -20,19 +20,19 @@ const MAX_DATABASE_EFFORT: usize = 10_000;
 const MAX_GROWTH_BYTES: u64 = 32 << 20;
 
 /// Tracks the values and databases queued for the `lazyfree` thread.
-static BACKLOG: Mutex<Backlog> = Mutex::new(Backlog { effort: 0, first_used_bytes: 0 });
+static BACKLOG: Mutex<Backpressure> = Mutex::new(Backpressure { effort: 0, first_used_bytes: 0 });
 
 /// Backpressure for the `lazyfree` queue. Deletions alone do not increase memory usage, so any number may be queued.
 /// But clients that also create values can outpace the thread, so the queue refuses work once usage has grown by
 /// `MAX_GROWTH_BYTES`.
-struct Backlog {
+struct Backpressure {
     /// The total free effort of the queued jobs.
     effort: usize,
     /// The used memory when the backlog began.
     first_used_bytes: u64,
 }
 
-impl Backlog {
+impl Backpressure {
     /// Adds `effort` to the backlog, or returns false if the caller must free the value itself. A value whose effort
     /// exceeds the whole backlog's is always accepted.
     fn admit(&mut self, effort: usize, used_bytes: u64) -> bool {
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn only_a_backlog_that_lets_memory_grow_is_left_to_its_producers() {
-        let (mut backlog, used_bytes) = (Backlog { effort: 0, first_used_bytes: 0 }, 1 << 30);
+        let (mut backlog, used_bytes) = (Backpressure { effort: 0, first_used_bytes: 0 }, 1 << 30);
         assert!((0..1000).all(|_| backlog.admit(1000, used_bytes)));
         assert!(backlog.admit(1000, used_bytes + MAX_GROWTH_BYTES));
         assert!(!backlog.admit(1000, used_bytes + MAX_GROWTH_BYTES + 1));

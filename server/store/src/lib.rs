@@ -37,7 +37,7 @@ mod own_writes;
 mod removed;
 mod expire;
 mod expiry_help;
-mod own_expiry;
+mod local_expiry;
 mod expire_all;
 mod evict;
 mod room;
@@ -47,7 +47,7 @@ mod watch;
 
 pub use at_limit::{MemoryLimitAction, exceeds, import_overshoot_bytes};
 pub use busy::SlowScript;
-pub use commits::{CommitStatus, Commits, EVERYTHING};
+pub use commits::{CommitStatus, CommitTracker, EVERYTHING};
 pub use compression::LoadedItem;
 pub use effects::{Effects, Publication};
 pub use evict::{AccessClock, EvictionPause, is_full};
@@ -57,7 +57,7 @@ pub use history::{History, Position, StartupFiles};
 pub use imports::{SlotImports, encode_syncslots};
 pub use index_feed::{IndexAccess, RequiredFields, with_source};
 pub use indexes::{
-    IndexContents, IndexProgress, IndexSet, LiveIndex, WrittenKeys, nanos_charged_to_writers, stale_mark,
+    IndexContents, IndexProgress, IndexSet, LiveIndex, JournalReader, nanos_charged_to_writers, stale_mark,
 };
 pub use keys::{ChangedFields, Keys, LookupRules, SlotBusy, SlotGuards, VisibleHash, lock_slot};
 pub use limits::MemoryLimits;
@@ -71,13 +71,13 @@ pub use tracking::{Invalidations, give_invalidation, give_redirected, redirect_b
 pub use waiters::{Waiters, error_reply, timeout_reply};
 
 use config::{Config, Settings};
-use keyspace::{Keyspace, Partitions};
-use session::{Gate, Holds, Mailboxes, PauseScope, Session, Shared, reader};
+use keyspace::{Keyspace, PartitionLayout};
+use session::{Gate, PauseHolds, Mailboxes, PauseScope, Session, SharedHandles, reader};
 use stats::Stats;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use threads::{BatchClocks, LoadState};
-use write_log::{Backlog, WriteLog};
+use write_log::{BacklogState, WriteLog};
 
 /// Writes are paused while the AOF lags behind the write log by more than this.
 const AOF_BEHIND_MAX_BYTES: u64 = 64 << 20;
@@ -88,7 +88,7 @@ pub struct Dataset {
     keyspace: Keyspace,
     log: WriteLog,
     history: History,
-    commits: Commits,
+    commits: CommitTracker,
     watches: watch::Watches,
     tracking: tracking::Tracking,
     waiters: Waiters,
@@ -98,13 +98,13 @@ pub struct Dataset {
     defrag: defrag::Defrag,
     compression: compression::CompressionWork,
     expiry_backlog: expiry_help::ExpiryBacklog,
-    own_expiries: own_expiry::LocalExpiries,
+    own_expiries: local_expiry::LocalExpiries,
     imports: SlotImports,
     restore: Restore,
     indexes: indexes::Indexes,
     /// The slow scripts that are running.
     busy: busy::SlowScripts,
-    holds: Holds,
+    holds: PauseHolds,
     loading: LoadState,
     batch_clocks: BatchClocks,
     /// The offset up to which the log has been read for the AOF. `u64::MAX` without an AOF.
@@ -119,7 +119,7 @@ impl Dataset {
     reader!(keyspace: &Keyspace);
     reader!(log: &WriteLog);
     reader!(history: &History);
-    reader!(commits: &Commits);
+    reader!(commits: &CommitTracker);
     reader!(watches: &watch::Watches);
     reader!(tracking: &tracking::Tracking);
     reader!(waiters: &Waiters);
@@ -128,23 +128,23 @@ impl Dataset {
     reader!(limits: &MemoryLimits);
     reader!(defrag: &defrag::Defrag);
     reader!(compression: &compression::CompressionWork);
-    reader!(own_expiries: &own_expiry::LocalExpiries);
+    reader!(own_expiries: &local_expiry::LocalExpiries);
     reader!(imports: &SlotImports);
     reader!(restore: &Restore);
     reader!(indexes: &indexes::Indexes);
     reader!(busy: &busy::SlowScripts);
-    reader!(holds: &Holds);
+    reader!(holds: &PauseHolds);
     reader!(loading: &LoadState);
 
-    pub fn new(Shared { config, stats, gate, mailboxes }: &Shared, replid: &str) -> Dataset {
+    pub fn new(SharedHandles { config, stats, gate, mailboxes }: &SharedHandles, replid: &str) -> Dataset {
         let settings = config.settings_shared();
         let log = WriteLog::new(settings.repl_backlog_bytes);
-        log.set_backlog(Backlog::Absent);
+        log.set_backlog(BacklogState::Absent);
         let partitions = match settings.cluster_enabled {
-            true => Partitions::PER_SLOT,
+            true => PartitionLayout::PER_SLOT,
             // Nodes with the same `hash-seed` must accept each other's SCAN cursors, so use a fixed partition layout.
-            false if !settings.hash_seed.is_empty() => Partitions::standalone(16, 1),
-            false => Partitions::standalone(settings.databases, settings.io_threads.max),
+            false if !settings.hash_seed.is_empty() => PartitionLayout::standalone(16, 1),
+            false => PartitionLayout::standalone(settings.databases, settings.io_threads.max),
         };
         let keyspace = Keyspace::with_partitions(settings.databases, partitions);
         keyspace.compression().set_on(settings.value_compression);
@@ -167,7 +167,7 @@ impl Dataset {
             restore: Default::default(),
             indexes: indexes::Indexes::new(settings.cluster_enabled),
             busy: Default::default(),
-            holds: Holds::new(mailboxes.clone()),
+            holds: PauseHolds::new(mailboxes.clone()),
             loading: Default::default(),
             batch_clocks: BatchClocks::new(threads::MAX_IO_THREADS),
             aof_offset: AtomicU64::new(u64::MAX),
@@ -213,7 +213,7 @@ impl Dataset {
         self.log.end().saturating_sub(self.aof_offset.load(Ordering::Relaxed))
     }
 
-    /// Returns which commands are paused. Besides [explicit pauses](Holds) such as CLIENT PAUSE, writes pause when the
+    /// Returns which commands are paused. Besides [explicit pauses](PauseHolds) such as CLIENT PAUSE, writes pause when the
     /// AOF or the in-sync replicas are far behind, or when a memory limit is reached. Those conditions change with
     /// every write, so they are computed on demand.
     #[inline]

@@ -11,7 +11,7 @@ use crate::effects::Effects;
 use crate::tracking::Invalidations;
 use keyspace::SlotGuard;
 use protocol::Slot;
-use session::{Mail, Ticket};
+use session::{Mail, CommitTicket};
 use threads::SoleAccess;
 
 impl Dataset {
@@ -59,7 +59,7 @@ impl Dataset {
 
     /// Appends `effects` to the log. With synchronous replication, later reads of `slot` (or of any slot, if `None`)
     /// wait until the write is committed.
-    fn append_own(&self, slot: Option<Slot>, effects: &mut Effects) -> Ticket {
+    fn append_own(&self, slot: Option<Slot>, effects: &mut Effects) -> CommitTicket {
         let has_appended = effects.append_to(&self.log).is_some();
         let ticket = self.commits.ticket_for_all(&self.log);
         if has_appended && !ticket.is_none() {

@@ -57,12 +57,12 @@ impl Subscribers {
     }
 }
 
-type Names = HashMap<Arc<[u8]>, Subscribers>;
+type SubscribersByChannel = HashMap<Arc<[u8]>, Subscribers>;
 
 /// The subscriptions of all clients.
 #[derive(Default)]
 pub struct PubSub {
-    spaces: [RwLock<Names>; 3],
+    spaces: [RwLock<SubscribersByChannel>; 3],
     /// The number of channels or patterns of each kind, readable without a lock.
     counts: [AtomicUsize; 3],
     /// Each subscribed client holds a clone, so the reference count gives the number of subscribed clients.
@@ -75,7 +75,7 @@ impl PubSub {
         Arc::strong_count(&self.clients) - 1
     }
 
-    fn space(&self, space: SubscriptionKind) -> &RwLock<Names> {
+    fn space(&self, space: SubscriptionKind) -> &RwLock<SubscribersByChannel> {
         &self.spaces[space as usize]
     }
 

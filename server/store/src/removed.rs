@@ -2,7 +2,7 @@
 //! node.
 
 use crate::Dataset;
-use crate::changes::Change;
+use crate::changes::KeyspaceChange;
 use crate::effects::{ChangeKind, Effects};
 use crate::lazyfree::{self, deletion};
 use config::EventClasses;
@@ -122,7 +122,7 @@ impl Dataset {
             UNMEASURED.add(entry_bytes.saturating_sub(freed_bytes) as i64);
         }
         effects.also(slot.db_index(), &[deletion(is_lazy), key]);
-        self.record_change(slot, Change::Key(key, ChangeKind::Removed), effects);
+        self.record_change(slot, KeyspaceChange::Key(key, ChangeKind::Removed), effects);
         self.notify(settings.notify, class, slot.db_index(), event, key, &mut effects.deliveries);
         true
     }
@@ -184,7 +184,7 @@ impl Dataset {
     ) {
         let db = slot.db_index();
         let notify = self.config.settings().notify;
-        self.record_change(slot, Change::Key(key, ChangeKind::Removed), effects);
+        self.record_change(slot, KeyspaceChange::Key(key, ChangeKind::Removed), effects);
         let (class, event) =
             if of == Type::Set { (EventClasses::SET, "sexpired") } else { (EventClasses::HASH, "hexpired") };
         self.notify(notify, class, db, event, key, &mut effects.deliveries);
@@ -215,14 +215,14 @@ impl Dataset {
         };
         self.write_slot(&mut db.lock(deletion.slot), &mut Effects::default(), |slot, effects| {
             if deletion.cursor == 0 {
-                self.record_change(slot, Change::Leaving, effects);
+                self.record_change(slot, KeyspaceChange::Leaving, effects);
             }
             let start = garbage.len();
             deletion.take_some(slot, garbage);
             let keys = || garbage[start..].iter().map(Entry::key);
             if self.is_observed(slot) {
                 keys()
-                    .for_each(|key| self.record_change(slot, Change::Key(key, ChangeKind::Removed), effects));
+                    .for_each(|key| self.record_change(slot, KeyspaceChange::Key(key, ChangeKind::Removed), effects));
             }
             if effects.logged && garbage.len() > start {
                 effects.also(db.index(), &Vec::from_iter([&b"UNLINK"[..]].into_iter().chain(keys())));

@@ -17,7 +17,7 @@
 mod broadcast;
 mod table;
 
-use broadcast::Broadcasts;
+use broadcast::BroadcastTracker;
 use foldhash::HashMap;
 use keyspace::SlotGuard;
 use os::Shrink;
@@ -33,12 +33,12 @@ use table::KeyTable;
 pub struct Tracking {
     /// Maps each client ID to the client's thread and whether it uses BCAST.
     clients: RwLock<HashMap<u64, (usize, bool)>>,
-    broadcasts: Broadcasts,
+    broadcasts: BroadcastTracker,
     table: KeyTable,
 }
 
 /// Tracking metrics for INFO.
-pub struct Summary {
+pub struct TrackingMetrics {
     pub clients: usize,
     pub keys: usize,
     pub items: usize,
@@ -99,8 +99,8 @@ impl Tracking {
         self.broadcasts.prefix_count() > 0
     }
 
-    pub fn summary(&self) -> Summary {
-        Summary {
+    pub fn summary(&self) -> TrackingMetrics {
+        TrackingMetrics {
             clients: self.clients.read().len(),
             keys: self.table.keys(),
             items: self.table.items(),

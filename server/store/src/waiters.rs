@@ -47,7 +47,7 @@ use threads::ExclusiveProof;
 #[derive(Default)]
 pub struct Waiters {
     by_client: Mutex<HashMap<ClientId, Arc<Waiter>>>,
-    counts: Mutex<Counts>,
+    counts: Mutex<WaiterCounts>,
     /// For each client, when to rerun its blocked command even if no key changes. XREADGROUP CLAIM needs this, because
     /// it waits for entries to become idle. May include clients that are no longer blocked.
     retries_ms: Mutex<HashMap<ClientId, i64>>,
@@ -57,16 +57,16 @@ pub struct Waiters {
 
 /// Blocked client metrics for INFO.
 #[derive(Default)]
-pub struct Summary {
+pub struct WaiterMetrics {
     pub keys: usize,
     /// The number of keys whose deletion would unblock a client, which applies to streams read with XREADGROUP.
     pub keys_on_nokey: usize,
     pub with_deadline: usize,
 }
 
-/// Running totals for the [`Summary`], so that INFO need not iterate over the waiters.
+/// Running totals for the [`WaiterMetrics`], so that INFO need not iterate over the waiters.
 #[derive(Default)]
-struct Counts {
+struct WaiterCounts {
     /// The number of waiters per (database, key hash).
     by_key: HashMap<(usize, u64), usize>,
     /// Like `by_key`, for waiters blocked on a consumer group.
@@ -74,7 +74,7 @@ struct Counts {
     with_deadline: usize,
 }
 
-impl Counts {
+impl WaiterCounts {
     /// Updates the counts for an added (`change` = 1) or removed (`change` = -1) waiter.
     fn add(&mut self, waiter: &Waiter, change: isize) {
         if waiter.deadline_ms.is_some() {
@@ -143,9 +143,9 @@ impl Waiters {
         waiters.iter().flat_map(|w| w.keys.iter().map(|key| (w.session.db(), key.clone()))).collect()
     }
 
-    pub fn summary(&self) -> Summary {
-        let Counts { by_key, by_group_key, with_deadline } = &*self.counts.lock();
-        Summary { keys: by_key.len(), keys_on_nokey: by_group_key.len(), with_deadline: *with_deadline }
+    pub fn summary(&self) -> WaiterMetrics {
+        let WaiterCounts { by_key, by_group_key, with_deadline } = &*self.counts.lock();
+        WaiterMetrics { keys: by_key.len(), keys_on_nokey: by_group_key.len(), with_deadline: *with_deadline }
     }
 }
 

@@ -10,7 +10,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod sync;
-mod bell;
+mod wake_signal;
 mod mailbox;
 mod ordered;
 mod gate;
@@ -18,9 +18,9 @@ mod batch_clocks;
 mod loading;
 
 pub use batch_clocks::BatchClocks;
-pub use bell::WakeSignal;
+pub use wake_signal::WakeSignal;
 pub use gate::{Exclusive, ExclusiveProof, Gate, ProvesExclusive};
-pub use loading::{LoadState, Loading, SoleAccess};
+pub use loading::{LoadState, LoadingMode, SoleAccess};
 pub use mailbox::Mailbox;
 pub use ordered::{ComponentMutex, OrderedGuard};
 

@@ -5,7 +5,7 @@ use crossbeam_utils::atomic::AtomicCell;
 use std::marker::PhantomData;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Loading {
+pub enum LoadingMode {
     No,
     /// A load is in progress, and most commands fail with LOADING. The server starts in this state.
     #[default]
@@ -26,18 +26,18 @@ impl<'a> From<ExclusiveProof<'a>> for SoleAccess<'a> {
 
 /// The loading state, shared by all threads.
 #[derive(Default)]
-pub struct LoadState(AtomicCell<Loading>);
+pub struct LoadState(AtomicCell<LoadingMode>);
 
 impl LoadState {
     /// Makes commands fail with LOADING, so that the caller can change the dataset without exclusive access.
     pub fn begin_alone(&self, _: ExclusiveProof<'_>) -> SoleAccess<'_> {
-        self.0.store(Loading::Alone);
+        self.0.store(LoadingMode::Alone);
         SoleAccess(PhantomData)
     }
 
     /// Records that a second dataset is being loaded. If `is_served` is true, clients can keep reading the old dataset.
     pub fn begin_second(&self, _: ExclusiveProof<'_>, is_served: bool) {
-        self.0.store(if is_served { Loading::Beside } else { Loading::Alone });
+        self.0.store(if is_served { LoadingMode::Beside } else { LoadingMode::Alone });
     }
 
     /// Lets commands run again, consuming the proof returned by [`LoadState::begin_alone`].
@@ -47,15 +47,15 @@ impl LoadState {
 
     /// Lets commands run again.
     pub fn end(&self, _: ExclusiveProof<'_>) {
-        self.0.store(Loading::No);
+        self.0.store(LoadingMode::No);
     }
 
-    pub fn get(&self) -> Loading {
+    pub fn get(&self) -> LoadingMode {
         self.0.load()
     }
 
     /// Whether most commands fail with LOADING.
     pub fn is_alone(&self) -> bool {
-        self.get() == Loading::Alone
+        self.get() == LoadingMode::Alone
     }
 }

@@ -1,4 +1,4 @@
-//! The synchronization primitives of `bell.rs`, `gate.rs`, `mailbox.rs`, `ordered.rs` and the crate `write-log`.
+//! The synchronization primitives of `wake_signal.rs`, `gate.rs`, `mailbox.rs`, `ordered.rs` and the crate `write-log`.
 //!
 //! `tests/models` substitutes loom's types for these, so those files must not use any other primitives.
 

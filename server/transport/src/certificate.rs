@@ -1,7 +1,7 @@
 //! Parses the X.509 certificate fields needed for verification.
 
-use crate::resources::Resources;
-use crate::signatures::{Algorithm, PublicKey, Unsupported, dotted};
+use crate::ip_asn_extensions::IpOrAsnExtension;
+use crate::signatures::{Algorithm, PublicKey, UnsupportedAlgorithm, dotted};
 use crate::subjects::{Constraints, DistinguishedName, Name, is_host_name, text_of};
 use crate::syntax::{self, Asn1Type, elements};
 use pkcs8::AlgorithmIdentifierRef;
@@ -74,7 +74,7 @@ pub enum BadExtension {
 
 /// The authority key identifier extension, which identifies the issuer's certificate.
 #[derive(Default, Debug)]
-struct IssuerHint {
+struct AuthorityKeyId {
     key_id: Option<Vec<u8>>,
     serial: Option<Vec<u8>>,
     issuer: Option<DistinguishedName>,
@@ -90,7 +90,7 @@ struct StoredTrust {
 #[derive(Default, Debug)]
 struct Extensions {
     key_id: Option<Vec<u8>>,
-    issuer_hint: IssuerHint,
+    issuer_hint: AuthorityKeyId,
     is_authority: Option<bool>,
     path_length: Option<u32>,
     key_usage: Option<KeyUsage>,
@@ -98,8 +98,8 @@ struct Extensions {
     netscape_type: Option<u16>,
     names: Vec<Name>,
     constraints: Constraints,
-    addresses: Option<Resources>,
-    as_numbers: Option<Resources>,
+    addresses: Option<IpOrAsnExtension>,
+    as_numbers: Option<IpOrAsnExtension>,
     bad: Option<BadExtension>,
 }
 
@@ -110,8 +110,8 @@ pub struct Certificate {
     pub title: String,
     /// The validity period, in Unix seconds.
     pub validity: RangeInclusive<i64>,
-    pub key: Result<PublicKey, Unsupported>,
-    pub algorithm: Result<Algorithm, Unsupported>,
+    pub key: Result<PublicKey, UnsupportedAlgorithm>,
+    pub algorithm: Result<Algorithm, UnsupportedAlgorithm>,
     subject: DistinguishedName,
     issuer: DistinguishedName,
     serial: Vec<u8>,
@@ -260,7 +260,7 @@ impl Certificate {
                 (extensions.addresses.as_ref(), extensions.as_numbers.as_ref())
             })
             .unzip();
-        Resources::are_nested(&addresses) && Resources::are_nested(&as_numbers)
+        IpOrAsnExtension::are_nested(&addresses) && IpOrAsnExtension::are_nested(&as_numbers)
     }
 
     /// Whether this CA's name constraints allow all names in `other`, a certificate below it in the chain.
@@ -317,7 +317,7 @@ impl Extensions {
                     GeneralName::DirectoryName(name) => Some(DistinguishedName::of(name)),
                     _ => None,
                 };
-                self.issuer_hint = IssuerHint {
+                self.issuer_hint = AuthorityKeyId {
                     key_id: hint.key_identifier.as_ref().map(|id| id.0.to_vec()),
                     serial: hint.authority_cert_serial.map(<[u8]>::to_vec),
                     issuer: hint.authority_cert_issuer.iter().flatten().find_map(directory),
@@ -335,8 +335,8 @@ impl Extensions {
             }
             _ if oid == KEY_USAGE => self.key_usage = Some(KeyUsage { flags: flags_of(value) }),
             _ if oid == NETSCAPE_TYPE => self.netscape_type = Some(flags_of(value)),
-            _ if oid == ADDRESS_BLOCKS => self.addresses = Some(Resources::of_addresses(value)),
-            _ if oid == AS_NUMBERS => self.as_numbers = Some(Resources::of_numbers(value)),
+            _ if oid == ADDRESS_BLOCKS => self.addresses = Some(IpOrAsnExtension::of_addresses(value)),
+            _ if oid == AS_NUMBERS => self.as_numbers = Some(IpOrAsnExtension::of_numbers(value)),
             _ if oid == DISTRIBUTION_POINTS => {
                 return elements(value.data).is_some_and(|points| points.iter().all(names_a_source));
             }

@@ -8,7 +8,7 @@
 //! rules: it reads only the name and key of a trust anchor, and rejects many certificates that work with Redis.
 
 use crate::certificate::{BadExtension, Certificate, Purpose};
-use crate::signatures::Unsupported;
+use crate::signatures::UnsupportedAlgorithm;
 use rustls::{CertificateError, OtherError};
 use std::sync::Arc;
 use thiserror::Error;
@@ -46,7 +46,7 @@ enum RejectionReason {
     #[error("{0}")]
     Extension(BadExtension),
     #[error("cannot be used: {0}")]
-    Unsupported(Unsupported),
+    Unsupported(UnsupportedAlgorithm),
 }
 
 #[derive(Debug, Error)]

@@ -3,10 +3,10 @@
 use crate::certificate::{Certificate, Purpose};
 use crate::chain::TrustStore;
 use crate::error::TlsError;
-use crate::expected::{ExpectedName, ServerCheck};
+use crate::host_verification::{ExpectedName, ServerCheck};
 use crate::files::{self, FileStamp};
 use crate::peers::{CertificateSummary, PeerVerifier};
-use crate::resumption::Tickets;
+use crate::resumption::SessionTicketer;
 use crate::signatures::{PublicKey, SCHEMES, Scheme};
 use crate::{key_exchange, names, signers};
 use rustls::client::Resumption;
@@ -113,7 +113,7 @@ impl TlsContext {
             base.trusted.certificates.iter().filter_map(|trusted| CertificateSummary::of(&trusted.der));
         let summary = |identity: &CertifiedKey| identity.cert.first().and_then(CertificateSummary::of);
         let identities =
-            Arc::new(Identities { usual: identity.clone(), alternative: base.alternative(options)? });
+            Arc::new(ServerCertificates { usual: identity.clone(), alternative: base.alternative(options)? });
         let expected =
             (!options.peer_names.is_empty()).then(|| ExpectedName::OneOf(options.peer_names.clone()));
         let client_expecting = |expected| base.client(Some(outgoing.clone()), true, expected);
@@ -213,7 +213,7 @@ fn trusted_certificates(
     Ok(trusted)
 }
 
-fn chosen_groups(list: &str, warnings: &mut Vec<TlsError>) -> Result<key_exchange::Groups, TlsError> {
+fn chosen_groups(list: &str, warnings: &mut Vec<TlsError>) -> Result<key_exchange::KeyExchangeGroups, TlsError> {
     let (groups, unsupported) = key_exchange::parse(list);
     let fault = |reason: &str| TlsError::value("tls-groups", list, reason);
     if groups.is_empty() {
@@ -224,23 +224,23 @@ fn chosen_groups(list: &str, warnings: &mut Vec<TlsError>) -> Result<key_exchang
 }
 
 /// The directives that name a certificate and its key.
-struct FileNames {
+struct CertDirectiveNames {
     certificate: &'static str,
     key: &'static str,
 }
 
-const SERVER_FILES: FileNames = FileNames { certificate: "tls-cert-file", key: "tls-key-file" };
-const ALT_FILES: FileNames = FileNames { certificate: "tls-alt-cert-file", key: "tls-alt-key-file" };
-const CLIENT_FILES: FileNames = FileNames { certificate: "tls-client-cert-file", key: "tls-client-key-file" };
+const SERVER_FILES: CertDirectiveNames = CertDirectiveNames { certificate: "tls-cert-file", key: "tls-key-file" };
+const ALT_FILES: CertDirectiveNames = CertDirectiveNames { certificate: "tls-alt-cert-file", key: "tls-alt-key-file" };
+const CLIENT_FILES: CertDirectiveNames = CertDirectiveNames { certificate: "tls-client-cert-file", key: "tls-client-key-file" };
 
 /// A server's certificates. The alternative is for clients that do not support the primary certificate's key type.
 #[derive(Debug)]
-struct Identities {
+struct ServerCertificates {
     usual: Arc<CertifiedKey>,
     alternative: Option<Arc<CertifiedKey>>,
 }
 
-impl ResolvesServerCert for Identities {
+impl ResolvesServerCert for ServerCertificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let is_needed = |_: &_| self.usual.key.choose_scheme(hello.signature_schemes()).is_none();
         Some(self.alternative.as_ref().filter(is_needed).unwrap_or(&self.usual).clone())
@@ -259,7 +259,7 @@ struct CommonConfig {
     suites: Vec<SupportedCipherSuite>,
     versions: Vec<&'static SupportedProtocolVersion>,
     /// The key exchange groups, or `None` if `tls-groups` is not set.
-    groups: Option<key_exchange::Groups>,
+    groups: Option<key_exchange::KeyExchangeGroups>,
     trusted: Arc<TrustStore>,
 }
 
@@ -311,7 +311,7 @@ impl CommonConfig {
     /// trusted CAs, as in OpenSSL.
     fn identity(
         &self,
-        names: &FileNames,
+        names: &CertDirectiveNames,
         cert_file: &str,
         key_file: &str,
         password: &str,
@@ -341,7 +341,7 @@ impl CommonConfig {
     fn server(
         &self,
         options: &TlsOptions,
-        identities: &Arc<Identities>,
+        identities: &Arc<ServerCertificates>,
         client_auth: ClientAuth,
         expected: Option<ExpectedName>,
     ) -> Result<ServerConfig, TlsError> {
@@ -358,7 +358,7 @@ impl CommonConfig {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = usize::from(options.resumes_sessions);
         if options.resumes_sessions {
-            config.ticketer = Arc::new(Tickets::new(options.session_timeout_seconds)?);
+            config.ticketer = Arc::new(SessionTicketer::new(options.session_timeout_seconds)?);
         }
         Ok(config)
     }

@@ -18,11 +18,11 @@ pub(crate) static CLIENT_GROUPS: [&dyn SupportedKxGroup; 4] = [X25519, SECP256R1
 const NAMES: [&[&str]; 4] =
     [&["x25519"], &["p-256", "prime256v1", "secp256r1"], &["p-384", "secp384r1"], &["p-521", "secp521r1"]];
 
-pub(crate) type Groups = Vec<&'static dyn SupportedKxGroup>;
+pub(crate) type KeyExchangeGroups = Vec<&'static dyn SupportedKxGroup>;
 
 /// Parses `tls-groups`, an OpenSSL group list. Also returns the unsupported names, except those marked optional with
 /// `?`.
-pub(crate) fn parse(list: &str) -> (Groups, Vec<&str>) {
+pub(crate) fn parse(list: &str) -> (KeyExchangeGroups, Vec<&str>) {
     let mut chosen = Vec::new();
     let mut unsupported = Vec::new();
     for item in list.split([':', '/']).map(str::trim) {
@@ -50,7 +50,7 @@ impl SupportedKxGroup for P521 {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         let secret = EphemeralSecret::try_generate().map_err(|_| Error::FailedToGetRandomBytes)?;
         let public = secret.public_key().to_sec1_point(false).as_bytes().to_vec();
-        Ok(Box::new(Exchange { secret, public }))
+        Ok(Box::new(P521KeyExchange { secret, public }))
     }
 
     fn name(&self) -> NamedGroup {
@@ -58,12 +58,12 @@ impl SupportedKxGroup for P521 {
     }
 }
 
-struct Exchange {
+struct P521KeyExchange {
     secret: EphemeralSecret,
     public: Vec<u8>,
 }
 
-impl ActiveKeyExchange for Exchange {
+impl ActiveKeyExchange for P521KeyExchange {
     fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
         // The length check rejects compressed points, which TLS does not allow.
         let key = p521::PublicKey::from_sec1_bytes(peer).ok().filter(|_| peer.len() == self.public.len());

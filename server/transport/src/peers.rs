@@ -4,7 +4,7 @@
 
 use crate::certificate::{Certificate, Purpose};
 use crate::chain::{LENGTH_MAX, TrustStore};
-use crate::expected::ExpectedName;
+use crate::host_verification::ExpectedName;
 use crate::signatures::{PublicKey, SCHEMES, Scheme};
 use crate::subjects::text_of;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};

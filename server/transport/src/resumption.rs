@@ -8,20 +8,20 @@ use std::sync::Arc;
 /// Encrypts and decrypts session tickets. A ticket holds the whole session, so the server stores no session state. Only
 /// this server has the ticket key, which is replaced when certificates are reloaded.
 #[derive(Debug)]
-pub(crate) struct Tickets {
+pub(crate) struct SessionTicketer {
     ticketer: Arc<dyn ProducesTickets>,
     lifetime_seconds: u32,
 }
 
-impl Tickets {
-    pub(crate) fn new(lifetime_seconds: u64) -> Result<Tickets, rustls::Error> {
+impl SessionTicketer {
+    pub(crate) fn new(lifetime_seconds: u64) -> Result<SessionTicketer, rustls::Error> {
         /// OpenSSL's default, used when the timeout is 0.
         const DEFAULT_SECONDS: u32 = 2 * 60 * 60;
         let lifetime_seconds = match lifetime_seconds {
             0 => DEFAULT_SECONDS,
             seconds => u32::try_from(seconds).unwrap_or(u32::MAX),
         };
-        Ok(Tickets { ticketer: Ticketer::new()?, lifetime_seconds })
+        Ok(SessionTicketer { ticketer: Ticketer::new()?, lifetime_seconds })
     }
 
     fn seal(&self, session: &[u8], now_seconds: u64) -> Option<Vec<u8>> {
@@ -37,7 +37,7 @@ impl Tickets {
     }
 }
 
-impl ProducesTickets for Tickets {
+impl ProducesTickets for SessionTicketer {
     fn enabled(&self) -> bool {
         true
     }
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_ticket_is_refused_after_its_lifetime() {
-        let tickets = Tickets::new(300).unwrap();
+        let tickets = SessionTicketer::new(300).unwrap();
         let ticket = tickets.seal(b"session", 1000).unwrap();
         assert_eq!(tickets.open(&ticket, 1300).unwrap(), b"session");
         assert_eq!(tickets.open(&ticket, 1301), None);

@@ -34,7 +34,7 @@ thread_local! {
 
 /// The result of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Received {
+pub struct ReadOutcome {
     /// The number of plaintext bytes read, or 0 at the end of the stream.
     pub bytes: usize,
     /// Whether the caller should read again, because more data may be available without another readiness event.
@@ -95,7 +95,7 @@ impl TlsSession {
     /// Continues the handshake. Returns false if a non-blocking socket must become readable or writable first.
     pub fn handshake(&mut self, socket: &mut (impl Read + Write)) -> io::Result<bool> {
         loop {
-            self.exchange(socket, &mut [], Outgoing::Nothing)?;
+            self.exchange(socket, &mut [], SendRequest::Nothing)?;
             self.flush(socket)?;
             if self.has_unsent() {
                 return Ok(false);
@@ -114,7 +114,7 @@ impl TlsSession {
 
     /// Reads plaintext into `buf`. If none is buffered, reads from the socket until some is available or the stream
     /// ends.
-    pub fn read(&mut self, socket: &mut (impl Read + Write), buf: &mut [u8]) -> io::Result<Received> {
+    pub fn read(&mut self, socket: &mut (impl Read + Write), buf: &mut [u8]) -> io::Result<ReadOutcome> {
         let left = self.decrypted.len().min(buf.len());
         if left > 0 {
             buf[..left].copy_from_slice(&self.decrypted[..left]);
@@ -122,11 +122,11 @@ impl TlsSession {
             if self.decrypted.is_empty() {
                 self.decrypted = Vec::new();
             }
-            return Ok(Received { bytes: left, more: true });
+            return Ok(ReadOutcome { bytes: left, more: true });
         }
         loop {
             if self.is_ended {
-                return Ok(Received { bytes: 0, more: false });
+                return Ok(ReadOutcome { bytes: 0, more: false });
             }
             let received = self.receive(socket, buf)?;
             if received.bytes > 0 {
@@ -136,7 +136,7 @@ impl TlsSession {
     }
 
     /// Reads from the socket once. This may yield no plaintext, if the record is incomplete.
-    fn receive(&mut self, socket: &mut (impl Read + Write), buf: &mut [u8]) -> io::Result<Received> {
+    fn receive(&mut self, socket: &mut (impl Read + Write), buf: &mut [u8]) -> io::Result<ReadOutcome> {
         let mut encrypted = BUFFERS.with_borrow_mut(|(first, _)| std::mem::take(first));
         let kept = self.incoming.len();
         if encrypted.len() < kept + READ_BYTES {
@@ -147,9 +147,9 @@ impl TlsSession {
             self.incoming.clear();
             self.is_ended |= received == 0;
             let bytes =
-                self.exchange_with(socket, &mut encrypted[..kept + received], buf, Outgoing::Nothing)?;
+                self.exchange_with(socket, &mut encrypted[..kept + received], buf, SendRequest::Nothing)?;
             let more = received == READ_BYTES || !self.decrypted.is_empty() || self.is_ended;
-            Ok(Received { bytes, more })
+            Ok(ReadOutcome { bytes, more })
         });
         BUFFERS.with_borrow_mut(|(first, _)| *first = encrypted);
         result
@@ -163,14 +163,14 @@ impl TlsSession {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let data = &data[..data.len().min(WRITE_BYTES)];
-        self.exchange(socket, &mut [], Outgoing::Data(data))?;
+        self.exchange(socket, &mut [], SendRequest::Data(data))?;
         Ok(data.len())
     }
 
     /// Sends `close_notify`.
     pub fn close(&mut self, socket: &mut impl Write) {
         // Ignore errors: the peer may already have closed the connection.
-        let _ = self.exchange(socket, &mut [], Outgoing::End);
+        let _ = self.exchange(socket, &mut [], SendRequest::End);
     }
 
     /// Whether encrypted data is waiting to be sent.
@@ -194,7 +194,7 @@ impl TlsSession {
         &mut self,
         socket: &mut impl Write,
         buf: &mut [u8],
-        outgoing: Outgoing<'_>,
+        outgoing: SendRequest<'_>,
     ) -> io::Result<usize> {
         // rustls expects to be passed any partial record that it has already seen.
         let mut kept = std::mem::take(&mut self.incoming);
@@ -208,7 +208,7 @@ impl TlsSession {
         socket: &mut impl Write,
         encrypted: &mut [u8],
         buf: &mut [u8],
-        outgoing: Outgoing<'_>,
+        outgoing: SendRequest<'_>,
     ) -> io::Result<usize> {
         if self.has_failed {
             return Err(io::ErrorKind::ConnectionAborted.into());
@@ -251,7 +251,7 @@ impl TlsSession {
 }
 
 /// What the caller wants to send.
-enum Outgoing<'a> {
+enum SendRequest<'a> {
     Nothing,
     Data(&'a [u8]),
     /// The end of the stream.
@@ -265,7 +265,7 @@ struct ExchangeBuffers<'a> {
     filled: usize,
     /// Decrypted data that does not fit into `buf`.
     rest: &'a mut Vec<u8>,
-    outgoing: Outgoing<'a>,
+    outgoing: SendRequest<'a>,
     is_ended: bool,
 }
 
@@ -350,10 +350,10 @@ impl ExchangeBuffers<'_> {
     fn encrypt<Data>(&mut self, traffic: &mut WriteTraffic<'_, Data>) -> Result<(), rustls::Error> {
         /// An upper bound on a TLS record's overhead.
         const OVERHEAD_BYTES: usize = 128;
-        let data = match std::mem::replace(&mut self.outgoing, Outgoing::Nothing) {
-            Outgoing::Nothing => return Ok(()),
-            Outgoing::Data(data) => Some(data),
-            Outgoing::End => None,
+        let data = match std::mem::replace(&mut self.outgoing, SendRequest::Nothing) {
+            SendRequest::Nothing => return Ok(()),
+            SendRequest::Data(data) => Some(data),
+            SendRequest::End => None,
         };
         let at = self.to_send.len();
         let len = data.map_or(0, <[u8]>::len);

@@ -17,7 +17,7 @@ const RSA_PSS: &str = "1.2.840.113549.1.1.10";
 
 /// An unsupported key type or signature algorithm.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-pub enum Unsupported {
+pub enum UnsupportedAlgorithm {
     #[error("RSA keys of {0} bits are not supported, only those of 2048 to 8192 bits")]
     RsaSize(usize),
     #[error("{0} keys are not supported, only RSA, ECDSA and Ed25519")]
@@ -38,26 +38,26 @@ pub enum Curve {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Hash {
+pub enum HashAlgorithm {
     Sha256,
     Sha384,
     Sha512,
 }
 
-impl Hash {
+impl HashAlgorithm {
     fn bytes(self) -> usize {
         match self {
-            Hash::Sha256 => 32,
-            Hash::Sha384 => 48,
-            Hash::Sha512 => 64,
+            HashAlgorithm::Sha256 => 32,
+            HashAlgorithm::Sha384 => 48,
+            HashAlgorithm::Sha512 => 64,
         }
     }
 
     fn of(self, message: &[u8]) -> Vec<u8> {
         match self {
-            Hash::Sha256 => Sha256::digest(message).to_vec(),
-            Hash::Sha384 => Sha384::digest(message).to_vec(),
-            Hash::Sha512 => Sha512::digest(message).to_vec(),
+            HashAlgorithm::Sha256 => Sha256::digest(message).to_vec(),
+            HashAlgorithm::Sha384 => Sha384::digest(message).to_vec(),
+            HashAlgorithm::Sha512 => Sha512::digest(message).to_vec(),
         }
     }
 }
@@ -73,35 +73,35 @@ pub enum KeyType {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Algorithm {
-    RsaPkcs1(Hash),
-    RsaPss { hash: Hash, salt_bytes: usize },
-    Ecdsa(Hash),
+    RsaPkcs1(HashAlgorithm),
+    RsaPss { hash: HashAlgorithm, salt_bytes: usize },
+    Ecdsa(HashAlgorithm),
     Ed25519,
 }
 
 impl Algorithm {
     /// Returns the algorithm with which a certificate is signed.
-    pub fn of(identifier: &AlgorithmIdentifier<'_>) -> Result<Algorithm, Unsupported> {
+    pub fn of(identifier: &AlgorithmIdentifier<'_>) -> Result<Algorithm, UnsupportedAlgorithm> {
         Ok(match dotted(&identifier.algorithm).as_str() {
-            "1.2.840.113549.1.1.11" => Algorithm::RsaPkcs1(Hash::Sha256),
-            "1.2.840.113549.1.1.12" => Algorithm::RsaPkcs1(Hash::Sha384),
-            "1.2.840.113549.1.1.13" => Algorithm::RsaPkcs1(Hash::Sha512),
-            "1.2.840.10045.4.3.2" => Algorithm::Ecdsa(Hash::Sha256),
-            "1.2.840.10045.4.3.3" => Algorithm::Ecdsa(Hash::Sha384),
-            "1.2.840.10045.4.3.4" => Algorithm::Ecdsa(Hash::Sha512),
+            "1.2.840.113549.1.1.11" => Algorithm::RsaPkcs1(HashAlgorithm::Sha256),
+            "1.2.840.113549.1.1.12" => Algorithm::RsaPkcs1(HashAlgorithm::Sha384),
+            "1.2.840.113549.1.1.13" => Algorithm::RsaPkcs1(HashAlgorithm::Sha512),
+            "1.2.840.10045.4.3.2" => Algorithm::Ecdsa(HashAlgorithm::Sha256),
+            "1.2.840.10045.4.3.3" => Algorithm::Ecdsa(HashAlgorithm::Sha384),
+            "1.2.840.10045.4.3.4" => Algorithm::Ecdsa(HashAlgorithm::Sha512),
             "1.3.101.112" => Algorithm::Ed25519,
             RSA_PSS => Algorithm::pss(identifier)
-                .ok_or_else(|| Unsupported::Signature("these parameters of RSA-PSS".into()))?,
-            _ => return Err(Unsupported::Signature(name_of(&identifier.algorithm))),
+                .ok_or_else(|| UnsupportedAlgorithm::Signature("these parameters of RSA-PSS".into()))?,
+            _ => return Err(UnsupportedAlgorithm::Signature(name_of(&identifier.algorithm))),
         })
     }
 
     fn pss(identifier: &AlgorithmIdentifier<'_>) -> Option<Algorithm> {
         let parameters = RsaSsaPssParams::try_from(identifier.parameters.as_ref()?).ok()?;
         let hash = match dotted(parameters.hash_algorithm_oid()).as_str() {
-            "2.16.840.1.101.3.4.2.1" => Hash::Sha256,
-            "2.16.840.1.101.3.4.2.2" => Hash::Sha384,
-            "2.16.840.1.101.3.4.2.3" => Hash::Sha512,
+            "2.16.840.1.101.3.4.2.1" => HashAlgorithm::Sha256,
+            "2.16.840.1.101.3.4.2.2" => HashAlgorithm::Sha384,
+            "2.16.840.1.101.3.4.2.3" => HashAlgorithm::Sha512,
             _ => return None,
         };
         let salt_bytes = parameters.salt_length() as usize;
@@ -171,13 +171,13 @@ pub(crate) const SCHEMES: [Scheme; 13] = {
     const fn scheme(name: Name, algorithm: Algorithm, key: KeyType) -> Scheme {
         Scheme { name, algorithm, key }
     }
-    const PSS_256: Algorithm = Algorithm::RsaPss { hash: Hash::Sha256, salt_bytes: 32 };
-    const PSS_384: Algorithm = Algorithm::RsaPss { hash: Hash::Sha384, salt_bytes: 48 };
-    const PSS_512: Algorithm = Algorithm::RsaPss { hash: Hash::Sha512, salt_bytes: 64 };
+    const PSS_256: Algorithm = Algorithm::RsaPss { hash: HashAlgorithm::Sha256, salt_bytes: 32 };
+    const PSS_384: Algorithm = Algorithm::RsaPss { hash: HashAlgorithm::Sha384, salt_bytes: 48 };
+    const PSS_512: Algorithm = Algorithm::RsaPss { hash: HashAlgorithm::Sha512, salt_bytes: 64 };
     [
-        scheme(Name::ECDSA_NISTP384_SHA384, Algorithm::Ecdsa(Hash::Sha384), KeyType::Ecdsa(Curve::P384)),
-        scheme(Name::ECDSA_NISTP256_SHA256, Algorithm::Ecdsa(Hash::Sha256), KeyType::Ecdsa(Curve::P256)),
-        scheme(Name::ECDSA_NISTP521_SHA512, Algorithm::Ecdsa(Hash::Sha512), KeyType::Ecdsa(Curve::P521)),
+        scheme(Name::ECDSA_NISTP384_SHA384, Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P384)),
+        scheme(Name::ECDSA_NISTP256_SHA256, Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P256)),
+        scheme(Name::ECDSA_NISTP521_SHA512, Algorithm::Ecdsa(HashAlgorithm::Sha512), KeyType::Ecdsa(Curve::P521)),
         scheme(Name::ED25519, Algorithm::Ed25519, KeyType::Ed25519),
         scheme(Name::RSA_PSS_SHA512, PSS_512, KeyType::Rsa),
         scheme(Name::RSA_PSS_SHA384, PSS_384, KeyType::Rsa),
@@ -185,9 +185,9 @@ pub(crate) const SCHEMES: [Scheme; 13] = {
         scheme(RSA_PSS_PSS[0], PSS_256, KeyType::RsaPss),
         scheme(RSA_PSS_PSS[1], PSS_384, KeyType::RsaPss),
         scheme(RSA_PSS_PSS[2], PSS_512, KeyType::RsaPss),
-        scheme(Name::RSA_PKCS1_SHA512, Algorithm::RsaPkcs1(Hash::Sha512), KeyType::Rsa),
-        scheme(Name::RSA_PKCS1_SHA384, Algorithm::RsaPkcs1(Hash::Sha384), KeyType::Rsa),
-        scheme(Name::RSA_PKCS1_SHA256, Algorithm::RsaPkcs1(Hash::Sha256), KeyType::Rsa),
+        scheme(Name::RSA_PKCS1_SHA512, Algorithm::RsaPkcs1(HashAlgorithm::Sha512), KeyType::Rsa),
+        scheme(Name::RSA_PKCS1_SHA384, Algorithm::RsaPkcs1(HashAlgorithm::Sha384), KeyType::Rsa),
+        scheme(Name::RSA_PKCS1_SHA256, Algorithm::RsaPkcs1(HashAlgorithm::Sha256), KeyType::Rsa),
     ]
 };
 
@@ -215,7 +215,7 @@ pub struct PublicKey {
 }
 
 impl PublicKey {
-    pub fn of(info: &SubjectPublicKeyInfo<'_>) -> Result<PublicKey, Unsupported> {
+    pub fn of(info: &SubjectPublicKeyInfo<'_>) -> Result<PublicKey, UnsupportedAlgorithm> {
         let bytes = info.subject_public_key.data.to_vec();
         let (kind, strength) = match dotted(&info.algorithm.algorithm).as_str() {
             "1.2.840.113549.1.1.1" => (KeyType::Rsa, rsa_strength(&bytes)?),
@@ -223,15 +223,15 @@ impl PublicKey {
             "1.3.101.112" => (KeyType::Ed25519, 128),
             "1.2.840.10045.2.1" => {
                 let curve = info.algorithm.parameters.as_ref().and_then(|curve| Oid::try_from(curve).ok());
-                let curve = curve.ok_or(Unsupported::ExplicitCurve)?;
+                let curve = curve.ok_or(UnsupportedAlgorithm::ExplicitCurve)?;
                 match dotted(&curve).as_str() {
                     "1.2.840.10045.3.1.7" => (KeyType::Ecdsa(Curve::P256), 128),
                     "1.3.132.0.34" => (KeyType::Ecdsa(Curve::P384), 192),
                     "1.3.132.0.35" => (KeyType::Ecdsa(Curve::P521), 256),
-                    _ => return Err(Unsupported::Curve(name_of(&curve))),
+                    _ => return Err(UnsupportedAlgorithm::Curve(name_of(&curve))),
                 }
             }
-            _ => return Err(Unsupported::Key(name_of(&info.algorithm.algorithm))),
+            _ => return Err(UnsupportedAlgorithm::Key(name_of(&info.algorithm.algorithm))),
         };
         Ok(PublicKey { kind, strength, bytes })
     }
@@ -252,13 +252,13 @@ impl PublicKey {
                 let Ok(key) = rsa::PublicKey::from_pkcs1_der(&self.bytes) else { return false };
                 let digest = &hash.of(message);
                 let result = match hash {
-                    Hash::Sha256 => {
+                    HashAlgorithm::Sha256 => {
                         key.verify(rsa::Pss::<Sha256>::new_with_salt(salt_bytes), digest, signature)
                     }
-                    Hash::Sha384 => {
+                    HashAlgorithm::Sha384 => {
                         key.verify(rsa::Pss::<Sha384>::new_with_salt(salt_bytes), digest, signature)
                     }
-                    Hash::Sha512 => {
+                    HashAlgorithm::Sha512 => {
                         key.verify(rsa::Pss::<Sha512>::new_with_salt(salt_bytes), digest, signature)
                     }
                 };
@@ -272,28 +272,28 @@ impl PublicKey {
         const UNCOMPRESSED_POINT: u8 = 4;
         Some(match (algorithm, self.kind) {
             (Algorithm::Ed25519, _) => &fast::ED25519,
-            (Algorithm::RsaPkcs1(Hash::Sha256), _) => &fast::RSA_PKCS1_2048_8192_SHA256,
-            (Algorithm::RsaPkcs1(Hash::Sha384), _) => &fast::RSA_PKCS1_2048_8192_SHA384,
-            (Algorithm::RsaPkcs1(Hash::Sha512), _) => &fast::RSA_PKCS1_2048_8192_SHA512,
-            (Algorithm::RsaPss { hash: Hash::Sha256, salt_bytes: 32 }, _) => &fast::RSA_PSS_2048_8192_SHA256,
-            (Algorithm::RsaPss { hash: Hash::Sha384, salt_bytes: 48 }, _) => &fast::RSA_PSS_2048_8192_SHA384,
-            (Algorithm::RsaPss { hash: Hash::Sha512, salt_bytes: 64 }, _) => &fast::RSA_PSS_2048_8192_SHA512,
+            (Algorithm::RsaPkcs1(HashAlgorithm::Sha256), _) => &fast::RSA_PKCS1_2048_8192_SHA256,
+            (Algorithm::RsaPkcs1(HashAlgorithm::Sha384), _) => &fast::RSA_PKCS1_2048_8192_SHA384,
+            (Algorithm::RsaPkcs1(HashAlgorithm::Sha512), _) => &fast::RSA_PKCS1_2048_8192_SHA512,
+            (Algorithm::RsaPss { hash: HashAlgorithm::Sha256, salt_bytes: 32 }, _) => &fast::RSA_PSS_2048_8192_SHA256,
+            (Algorithm::RsaPss { hash: HashAlgorithm::Sha384, salt_bytes: 48 }, _) => &fast::RSA_PSS_2048_8192_SHA384,
+            (Algorithm::RsaPss { hash: HashAlgorithm::Sha512, salt_bytes: 64 }, _) => &fast::RSA_PSS_2048_8192_SHA512,
             _ if self.bytes.first() != Some(&UNCOMPRESSED_POINT) => return None,
-            (Algorithm::Ecdsa(Hash::Sha256), KeyType::Ecdsa(Curve::P256)) => &fast::ECDSA_P256_SHA256_ASN1,
-            (Algorithm::Ecdsa(Hash::Sha384), KeyType::Ecdsa(Curve::P256)) => &fast::ECDSA_P256_SHA384_ASN1,
-            (Algorithm::Ecdsa(Hash::Sha256), KeyType::Ecdsa(Curve::P384)) => &fast::ECDSA_P384_SHA256_ASN1,
-            (Algorithm::Ecdsa(Hash::Sha384), KeyType::Ecdsa(Curve::P384)) => &fast::ECDSA_P384_SHA384_ASN1,
+            (Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P256)) => &fast::ECDSA_P256_SHA256_ASN1,
+            (Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P256)) => &fast::ECDSA_P256_SHA384_ASN1,
+            (Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P384)) => &fast::ECDSA_P384_SHA256_ASN1,
+            (Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P384)) => &fast::ECDSA_P384_SHA384_ASN1,
             _ => return None,
         })
     }
 }
 
-fn rsa_strength(key: &[u8]) -> Result<usize, Unsupported> {
+fn rsa_strength(key: &[u8]) -> Result<usize, UnsupportedAlgorithm> {
     let key =
-        rsa::pkcs1::RsaPublicKeyRef::try_from(key).map_err(|_| Unsupported::Key("damaged RSA".into()))?;
+        rsa::pkcs1::RsaPublicKeyRef::try_from(key).map_err(|_| UnsupportedAlgorithm::Key("damaged RSA".into()))?;
     let modulus = key.modulus.as_bytes();
     match modulus.len() * 8 - modulus.first().map_or(0, |byte| byte.leading_zeros() as usize) {
-        bits if !RSA_BITS.contains(&bits) => Err(Unsupported::RsaSize(bits)),
+        bits if !RSA_BITS.contains(&bits) => Err(UnsupportedAlgorithm::RsaSize(bits)),
         ..3072 => Ok(112),
         3072..7680 => Ok(128),
         _ => Ok(192),

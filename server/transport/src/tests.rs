@@ -4,7 +4,7 @@ use crate::certificate::{Certificate, Purpose};
 use crate::chain::TrustStore;
 use crate::context::{ClientAuth, TlsContext, TlsOptions};
 use crate::error::TlsError;
-use crate::session::{Received, TlsSession};
+use crate::session::{ReadOutcome, TlsSession};
 use crate::stream::Stream;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::HandshakeKind;
@@ -108,7 +108,7 @@ fn echo(context: &TlsContext, socket: TcpStream) -> io::Result<()> {
     let mut buf = vec![0; 5000];
     loop {
         match session.read(&mut socket, &mut buf) {
-            Ok(Received { bytes: 0, .. }) => {
+            Ok(ReadOutcome { bytes: 0, .. }) => {
                 session.close(&mut socket);
                 return Ok(());
             }

@@ -2,7 +2,7 @@
 
 use crate::hosts::{host_name, is_listed};
 use crate::message::{Request, Response, text};
-use acl::{Acl, Context, DatabaseScope, Hash, User};
+use acl::{Acl, Context, DatabaseScope, PasswordHash, User};
 use base64ct::{Base64, Encoding};
 use command_table::{Command, table};
 use commands::{WrongPassword, check_password, check_permission_now};
@@ -110,7 +110,7 @@ pub async fn log_in(
 ) -> Result<Arc<User>, AccessError> {
     let checked = {
         let (session, words) = (session_of(server, request), words_of(&["HTTP"]));
-        check_password(server, &session, words.as_argv(), (name, &Hash::of(password)), Context::Toplevel)
+        check_password(server, &session, words.as_argv(), (name, &PasswordHash::of(password)), Context::Toplevel)
     };
     match checked {
         Ok(user) => Ok(user),

@@ -8,20 +8,20 @@ use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue, VARY};
 use std::io::{self, Write};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Encoding {
+pub(crate) enum ContentEncoding {
     Plain,
     Gzip,
 }
 
-impl Encoding {
-    pub(crate) fn accepted_by(request: &Request) -> Encoding {
+impl ContentEncoding {
+    pub(crate) fn accepted_by(request: &Request) -> ContentEncoding {
         let headers = request.headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
-        Encoding::choose(&headers.collect::<Vec<_>>().join(","))
+        ContentEncoding::choose(&headers.collect::<Vec<_>>().join(","))
     }
 
     /// Chooses the encoding from an `Accept-Encoding` value such as `br, gzip;q=0.5, *;q=0`. A weight of 0 forbids an
     /// encoding.
-    fn choose(accepted: &str) -> Encoding {
+    fn choose(accepted: &str) -> ContentEncoding {
         let weight_of = |wanted: &str| {
             let mut entries =
                 accepted.split(',').map(|entry| entry.split_once(';').unwrap_or((entry, "q=1")));
@@ -29,12 +29,12 @@ impl Encoding {
             Some(weight.split_once('=').and_then(|(_, number)| number.trim().parse().ok()).unwrap_or(0.0))
         };
         let weight: Option<f32> = weight_of("gzip").or_else(|| weight_of("*"));
-        if weight.is_some_and(|weight| weight > 0.0) { Encoding::Gzip } else { Encoding::Plain }
+        if weight.is_some_and(|weight| weight > 0.0) { ContentEncoding::Gzip } else { ContentEncoding::Plain }
     }
 
     /// Creates a 200 response with `body` in this encoding.
     pub(crate) fn respond(self, content_type: &'static str, body: Vec<u8>) -> Response {
-        let compressed = (self == Encoding::Gzip).then(|| compress(&body).ok()).flatten();
+        let compressed = (self == ContentEncoding::Gzip).then(|| compress(&body).ok()).flatten();
         let is_compressed = compressed.is_some();
         let mut response = respond(StatusCode::OK, content_type, compressed.unwrap_or(body));
         if is_compressed {
@@ -58,12 +58,12 @@ mod tests {
     #[test]
     fn gzip_is_used_only_if_it_is_accepted() {
         for accepted in ["gzip", "br, GZIP", "deflate,gzip ; q=0.5", "*", "*;q=0, gzip"] {
-            assert_eq!(Encoding::choose(accepted), Encoding::Gzip, "{accepted}");
+            assert_eq!(ContentEncoding::choose(accepted), ContentEncoding::Gzip, "{accepted}");
         }
         for accepted in
             ["", "identity", "zstd", "gzip;q=0", "gzip;q=0.000, *", "gzip;", "gzip;q=x", "gzipped"]
         {
-            assert_eq!(Encoding::choose(accepted), Encoding::Plain, "{accepted}");
+            assert_eq!(ContentEncoding::choose(accepted), ContentEncoding::Plain, "{accepted}");
         }
     }
 }

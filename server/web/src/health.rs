@@ -5,12 +5,12 @@ use cluster::Cluster;
 use commands::{WriteRefusal, check_writes};
 use config::Settings;
 use hyper::StatusCode;
-use node::{Server, ServiceLevel, Stall, StallCause, Stalls};
+use node::{Server, ServiceLevel, Stall, StallCause, StallDetector};
 use os::clock;
 use replication::{LinkState, Replication};
 use session::HoldOwner;
 use store::Dataset;
-use threads::Loading;
+use threads::LoadingMode;
 
 /// The probes fail once the node has been stalled for this long, or sooner if it has stopped serving clients.
 const STUCK_AFTER_MS: i64 = 10_000;
@@ -76,7 +76,7 @@ pub(crate) fn healthz(server: &Server) -> Response {
     // Ignore stalls during a slow script, a load, a blocking save or a shutdown. None justifies a restart: SCRIPT KILL
     // can end the script, and a restart would lose data that is being saved.
     let is_excused = server.data.busy().is_any()
-        || server.data.loading().get() != Loading::No
+        || server.data.loading().get() != LoadingMode::No
         || server.disk.snapshots().is_writing_alone()
         || server.shutdown.is_asked();
     verdict(if is_excused { Ok(()) } else { check_stall(&server.stalls) })
@@ -113,7 +113,7 @@ fn check_primary(server: &Server) -> Result<(), ProbeFailure> {
     if server.replication.is_replica() || server.sentinel.is_some() {
         return Err(ProbeFailure::NoMaster);
     }
-    if server.data.loading().get() != Loading::No {
+    if server.data.loading().get() != LoadingMode::No {
         return Err(ProbeFailure::Loading);
     }
     check_role_is_kept(server)?;
@@ -157,7 +157,7 @@ fn verdict(result: Result<(), ProbeFailure>) -> Response {
     }
 }
 
-fn check_stall(stalls: &Stalls) -> Result<(), ProbeFailure> {
+fn check_stall(stalls: &StallDetector) -> Result<(), ProbeFailure> {
     let Some(stall) = stalls.check() else { return Ok(()) };
     let counts = stall.cause == StallCause::DiskFailed
         || stalls.service() >= ServiceLevel::Withdrawn
@@ -191,7 +191,7 @@ fn check_node(server: &Server) -> Result<(), ProbeFailure> {
 fn check_replica(
     replication: &Replication,
     data: &Dataset,
-    stalls: &Stalls,
+    stalls: &StallDetector,
     settings: &Settings,
 ) -> Result<(), ProbeFailure> {
     match replication.link_state() {
@@ -217,7 +217,7 @@ fn check_replica(
 }
 
 /// Returns how long a failover may take, or 0 if there is no automatic failover.
-fn failover_ms(stalls: &Stalls, settings: &Settings) -> i64 {
+fn failover_ms(stalls: &StallDetector, settings: &Settings) -> i64 {
     if settings.cluster_enabled {
         (settings.cluster_node_timeout_ms as i64).saturating_mul(2).saturating_add(ELECTION_MS)
     } else if stalls.has_sentinels() {

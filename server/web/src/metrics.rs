@@ -1,7 +1,7 @@
 //! `/metrics` and `/figures`: this node's metrics in Prometheus format and as JSON.
 
 use crate::access::{self, AccessError};
-use crate::gzip::Encoding;
+use crate::gzip::ContentEncoding;
 use crate::message::{Request, Response, json, text};
 use crate::prometheus;
 use commands::Metrics;
@@ -20,7 +20,7 @@ pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Resul
         // node.
         access::check_host(&server.settings(), request)?;
     }
-    let encoding = Encoding::accepted_by(request);
+    let encoding = ContentEncoding::accepted_by(request);
     let view = move |metrics: &Metrics| {
         encoding.respond(prometheus::CONTENT_TYPE, prometheus::text_of(metrics).into())
     };

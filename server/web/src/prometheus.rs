@@ -3,7 +3,7 @@
 //! The format is written directly, because the existing Prometheus crates impose their own metric names and suffixes,
 //! and so cannot reproduce redis_exporter's names.
 
-use commands::{Group, Metric, MetricKind, PrometheusExposure, Total, Value, View};
+use commands::{MetricGroup, Metric, MetricKind, PrometheusExposure, CallTotals, Value, MetricVisitor};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt::{Display, Write};
@@ -21,7 +21,7 @@ pub const OMITTED_METRIC: (&str, &str) = (
 const LABEL_BYTES_MAX: usize = 256;
 
 /// Renders a group of metrics.
-pub(crate) fn text_of(metrics: &impl Group) -> String {
+pub(crate) fn text_of(metrics: &impl MetricGroup) -> String {
     let mut writer = PrometheusWriter::default();
     metrics.show(&mut writer);
     let (name, help) = OMITTED_METRIC;
@@ -75,7 +75,7 @@ impl Family {
         &mut self,
         (suffix, labels, key): (&str, &str, &str),
         lines: &mut dyn Iterator<Item = (&dyn Display, &dyn Display)>,
-        total: Total,
+        total: CallTotals,
     ) {
         let others = labels.strip_prefix(',').map_or(String::new(), |labels| format!("{labels},"));
         let start = format!("{}{suffix}{{{others}{key}=\"", self.name);
@@ -188,7 +188,7 @@ fn shortened(text: &str) -> Cow<'_, str> {
         .into()
 }
 
-impl View for PrometheusWriter {
+impl MetricVisitor for PrometheusWriter {
     fn wants(&self, _: &Metric) -> bool {
         true
     }

@@ -37,11 +37,11 @@ struct Lane {
     is_open: bool,
     /// The database that is selected at the end of the log.
     db: Option<usize>,
-    writes: Writes,
+    writes: BufferedWrites,
 }
 
 #[derive(Default)]
-struct Writes {
+struct BufferedWrites {
     bytes: Vec<u8>,
     /// The log offset range of each segment of `bytes`, in order.
     offsets: Vec<Range<u64>>,
@@ -61,7 +61,7 @@ pub(crate) struct LockedLanes<'a>(Vec<MutexGuard<'a, Lane>>);
 /// Merges the writes from all lanes in offset order.
 #[derive(Default)]
 pub(crate) struct Merger {
-    taken: Vec<Writes>,
+    taken: Vec<BufferedWrites>,
     merged: Vec<u8>,
 }
 
@@ -87,7 +87,7 @@ impl Lanes {
         if !lane.is_open || len > MAX_WRITE_BYTES || db.is_some() && db != lane.db {
             return None;
         }
-        let Writes { bytes, offsets } = &mut lane.writes;
+        let BufferedWrites { bytes, offsets } = &mut lane.writes;
         parts.iter().for_each(|part| bytes.extend_from_slice(part));
         let start = end.fetch_add(len as u64, Ordering::AcqRel);
         let end = start + len as u64;
@@ -126,7 +126,7 @@ impl LockedLanes<'_> {
 impl Merger {
     /// Takes the writes out of the lanes without copying them. The caller must then call [`Merger::merge`].
     pub(crate) fn take(&mut self, locked: &mut LockedLanes<'_>) {
-        self.taken.resize_with(locked.0.len(), Writes::default);
+        self.taken.resize_with(locked.0.len(), BufferedWrites::default);
         for (lane, empty) in locked.0.iter_mut().zip(&mut self.taken) {
             std::mem::swap(&mut lane.writes, empty);
         }
@@ -135,7 +135,7 @@ impl Merger {
     /// Calls `append` with the taken writes, merged in offset order. `first` is the offset of the first byte.
     pub(crate) fn merge(&mut self, first: u64, append: impl FnOnce(&[u8])) {
         self.merged.resize(self.taken.iter().map(|writes| writes.bytes.len()).sum(), 0);
-        for Writes { bytes, offsets } in &mut self.taken {
+        for BufferedWrites { bytes, offsets } in &mut self.taken {
             let mut rest = &bytes[..];
             for Range { start, end } in offsets.drain(..) {
                 let (part, after) = rest.split_at((end - start) as usize);

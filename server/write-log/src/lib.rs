@@ -11,5 +11,5 @@ mod lanes;
 mod log;
 mod reply_gate;
 
-pub use log::{Audience, Backlog, Cursor, OffsetUnavailable, PING, Part, Shared, WriteLog};
+pub use log::{Audience, BacklogState, Cursor, OffsetUnavailable, PING, RangeHandling, SharedBytes, WriteLog};
 pub use reply_gate::ReplyGate;

@@ -55,7 +55,7 @@ pub struct WriteLog {
 ///    └───────────────────────────────────────┴──── a master has no replica for `repl-backlog-ttl` ────────┘
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Backlog {
+pub enum BacklogState {
     Absent,
     /// A backlog is kept in case a replica connects. It does not count toward `maxmemory`, because a server without
     /// replicas may have no memory budgeted for it.
@@ -79,13 +79,13 @@ pub enum Audience {
 }
 
 /// Bytes that the log references instead of copying, such as a large value.
-pub type Shared = Box<dyn AsRef<[u8]> + Send + Sync>;
+pub type SharedBytes = Box<dyn AsRef<[u8]> + Send + Sync>;
 
 /// Special handling for a range of the appended bytes.
-pub enum Part {
+pub enum RangeHandling {
     For(Audience),
     /// Inserts these bytes, without copying, at the position of the range, which must be empty.
-    Shared(Shared),
+    Shared(SharedBytes),
 }
 
 struct LogBuffer {
@@ -99,7 +99,7 @@ struct LogBuffer {
     db: Option<usize>,
     /// Pending AOF-only commands, to be inserted before the next byte that is appended.
     aof_only: Vec<Box<[u8]>>,
-    backlog: Backlog,
+    backlog: BacklogState,
     /// `repl-backlog-size`.
     configured_bytes: u64,
     /// The effective backlog size: `configured_bytes`, or 0 without a backlog.
@@ -113,14 +113,14 @@ struct LogBuffer {
 
 struct Chunk {
     start: u64,
-    bytes: Bytes,
+    bytes: ChunkBytes,
     /// The parts meant only for replicas or only for the AOF, sorted by offset.
     exceptions: Vec<RestrictedPart>,
 }
 
-enum Bytes {
+enum ChunkBytes {
     Own(Vec<u8>),
-    Shared(Shared),
+    Shared(SharedBytes),
 }
 
 /// A part of the log that is meant only for replicas or only for the AOF.
@@ -172,7 +172,7 @@ impl WriteLog {
                 end: 0,
                 db: None,
                 aof_only: Vec::new(),
-                backlog: Backlog::InUse,
+                backlog: BacklogState::InUse,
                 configured_bytes: backlog_bytes,
                 backlog_bytes,
                 chunk_bytes: chunk_bytes(backlog_bytes),
@@ -222,18 +222,18 @@ impl WriteLog {
         tail.resize_backlog();
     }
 
-    pub fn set_backlog(&self, backlog: Backlog) {
+    pub fn set_backlog(&self, backlog: BacklogState) {
         let mut tail = self.tail.lock();
-        self.has_backlog.store(backlog != Backlog::Absent, Ordering::Relaxed);
+        self.has_backlog.store(backlog != BacklogState::Absent, Ordering::Relaxed);
         tail.backlog = backlog;
         tail.resize_backlog();
     }
 
-    /// Switches an absent backlog to [`Backlog::Offered`].
+    /// Switches an absent backlog to [`BacklogState::Offered`].
     pub fn offer_backlog(&self) {
         let mut tail = self.tail.lock();
         if !self.has_backlog.swap(true, Ordering::Relaxed) {
-            tail.backlog = Backlog::Offered;
+            tail.backlog = BacklogState::Offered;
             tail.resize_backlog();
         }
     }
@@ -265,7 +265,7 @@ impl WriteLog {
         self.uncounted.excess_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the backlog's size in memory if its state is [`Backlog::Offered`], and 0 otherwise.
+    /// Returns the backlog's size in memory if its state is [`BacklogState::Offered`], and 0 otherwise.
     #[inline]
     pub fn offered_bytes(&self) -> u64 {
         self.uncounted.offered_bytes.load(Ordering::Relaxed)
@@ -311,7 +311,7 @@ impl WriteLog {
         (first_db, last_db): (usize, usize),
         unit: Option<Audience>,
         commands: &[u8],
-        parts: impl IntoIterator<Item = (Range<usize>, Part)>,
+        parts: impl IntoIterator<Item = (Range<usize>, RangeHandling)>,
     ) -> u64 {
         self.change(|tail| {
             unit.inspect(|audience| tail.push_for(*audience, MULTI));
@@ -340,7 +340,7 @@ impl WriteLog {
     pub fn append_stream_parts(
         &self,
         bytes: &[u8],
-        parts: impl IntoIterator<Item = (Range<usize>, Part)>,
+        parts: impl IntoIterator<Item = (Range<usize>, RangeHandling)>,
     ) -> u64 {
         self.change(|tail| tail.push_parts(bytes, parts))
     }
@@ -494,7 +494,7 @@ impl LogBuffer {
     /// Updates the lock-free memory counters. Must be called whenever the chunks' memory changes.
     fn note_memory(&self) {
         let (total, excess) = self.memory_bytes();
-        let offered = if self.backlog == Backlog::Offered { total - excess } else { 0 };
+        let offered = if self.backlog == BacklogState::Offered { total - excess } else { 0 };
         for (copy, bytes) in
             [(&self.uncounted.excess_bytes, excess), (&self.uncounted.offered_bytes, offered)]
         {
@@ -506,7 +506,7 @@ impl LogBuffer {
     }
 
     fn resize_backlog(&mut self) {
-        self.backlog_bytes = if self.backlog == Backlog::Absent { 0 } else { self.configured_bytes };
+        self.backlog_bytes = if self.backlog == BacklogState::Absent { 0 } else { self.configured_bytes };
         self.note_memory();
         self.trim();
     }
@@ -572,13 +572,13 @@ impl LogBuffer {
         }
     }
 
-    fn push_parts(&mut self, bytes: &[u8], parts: impl IntoIterator<Item = (Range<usize>, Part)>) {
+    fn push_parts(&mut self, bytes: &[u8], parts: impl IntoIterator<Item = (Range<usize>, RangeHandling)>) {
         let mut at = 0;
         for (range, part) in parts {
             self.push(&bytes[at..range.start]);
             match part {
-                Part::For(audience) => self.push_for(audience, &bytes[range.clone()]),
-                Part::Shared(shared) => self.push_chunk(Bytes::Shared(shared)),
+                RangeHandling::For(audience) => self.push_for(audience, &bytes[range.clone()]),
+                RangeHandling::Shared(shared) => self.push_chunk(ChunkBytes::Shared(shared)),
             }
             at = range.end;
         }
@@ -627,7 +627,7 @@ impl LogBuffer {
         let start = self.end;
         let chunk_bytes = self.chunk_bytes as usize;
         match self.chunks.back_mut() {
-            Some(Chunk { bytes: Bytes::Own(own), .. }) if own.len() < chunk_bytes => {
+            Some(Chunk { bytes: ChunkBytes::Own(own), .. }) if own.len() < chunk_bytes => {
                 let len = chunk_bytes.min(own.len() + bytes.len());
                 let room_before = own.capacity();
                 let piece = &bytes[..len - own.len()];
@@ -647,16 +647,16 @@ impl LogBuffer {
             last => {
                 // Preallocate only after a full chunk, so that a small log, or the few bytes between two shared values,
                 // does not take a whole chunk's memory.
-                let follows_full = matches!(last, Some(Chunk { bytes: Bytes::Own(_), .. }));
+                let follows_full = matches!(last, Some(Chunk { bytes: ChunkBytes::Own(_), .. }));
                 let mut own = Vec::with_capacity(if follows_full { chunk_bytes } else { 0 });
                 own.extend_from_slice(&bytes[..bytes.len().min(chunk_bytes)]);
-                self.push_chunk(Bytes::Own(own));
+                self.push_chunk(ChunkBytes::Own(own));
             }
         }
         (self.end - start) as usize
     }
 
-    fn push_chunk(&mut self, bytes: Bytes) {
+    fn push_chunk(&mut self, bytes: ChunkBytes) {
         self.trim();
         let start = self.end;
         debug_assert_eq!(self.chunks.back().map_or(self.first, Chunk::end), start, "the log has a gap");
@@ -706,7 +706,7 @@ impl LogBuffer {
         let Some(chunk) = self.chunks.front() else { return };
         let bytes = chunk.bytes.as_slice();
         let end = chunk.end();
-        let is_due = matches!(chunk.bytes, Bytes::Shared(_)) && end <= needed;
+        let is_due = matches!(chunk.bytes, ChunkBytes::Shared(_)) && end <= needed;
         if !is_due || bytes.len() as u64 <= self.backlog_bytes {
             return;
         }
@@ -720,17 +720,17 @@ impl LogBuffer {
         for piece in pieces.into_iter().rev() {
             start -= piece.len() as u64;
             self.chunk_room_bytes += counted(piece.capacity());
-            self.chunks.push_front(Chunk { start, bytes: Bytes::Own(piece), exceptions: Vec::new() });
+            self.chunks.push_front(Chunk { start, bytes: ChunkBytes::Own(piece), exceptions: Vec::new() });
         }
         self.first = backlog_start;
     }
 }
 
-impl Bytes {
+impl ChunkBytes {
     fn as_slice(&self) -> &[u8] {
         match self {
-            Bytes::Own(bytes) => bytes,
-            Bytes::Shared(bytes) => (**bytes).as_ref(),
+            ChunkBytes::Own(bytes) => bytes,
+            ChunkBytes::Shared(bytes) => (**bytes).as_ref(),
         }
     }
 
@@ -738,10 +738,10 @@ impl Bytes {
     /// `maxmemory` check, so undercounting would cause evictions while a replica lags.
     fn room(&self) -> usize {
         match self {
-            Bytes::Own(bytes) => counted(bytes.capacity()),
+            ChunkBytes::Own(bytes) => counted(bytes.capacity()),
             // Count shared bytes as log memory even if a key also owns them: evicting the key frees nothing while the
             // log references them.
-            Bytes::Shared(bytes) => counted((**bytes).as_ref().len()),
+            ChunkBytes::Shared(bytes) => counted((**bytes).as_ref().len()),
         }
     }
 }

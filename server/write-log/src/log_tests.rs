@@ -109,9 +109,9 @@ fn commands_only_for_the_aof_are_read_once_and_in_order() {
         log.append_stream(b"-");
         log.tail.lock().db = Some(0);
         let parts = [(1..2, Audience::Aof), (3..4, Audience::Replicas), (4..5, Audience::Aof)];
-        let parts = parts.map(|(range, audience)| (range, Part::For(audience)));
+        let parts = parts.map(|(range, audience)| (range, RangeHandling::For(audience)));
         log.append_parts((0, 0), None, b"abcde", parts);
-        log.append_parts((0, 0), Some(Audience::All), b"f", [(0..1, Part::For(Audience::Aof))]);
+        log.append_parts((0, 0), Some(Audience::All), b"f", [(0..1, RangeHandling::For(Audience::Aof))]);
         log.append_stream(b"+");
         assert_eq!(text(&log, &replica), format!("-acd{0}{1}{2}+", ping(), MULTI_TEXT, EXEC_TEXT));
         let mut out = Vec::new();
@@ -147,8 +147,8 @@ fn a_large_command_is_freed_after_it_was_read() {
         let end = if is_shared {
             let value_at = command.len() - 2 - value.len();
             let rest = [&command[..value_at], b"\r\n"].concat();
-            let shared: Shared = Box::new(Value(value.clone()));
-            log.append_parts((0, 0), None, &rest, [(value_at..value_at, Part::Shared(shared))])
+            let shared: SharedBytes = Box::new(Value(value.clone()));
+            log.append_parts((0, 0), None, &rest, [(value_at..value_at, RangeHandling::Shared(shared))])
         } else {
             log.append(0, 0, &command)
         };

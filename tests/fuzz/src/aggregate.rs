@@ -1,7 +1,7 @@
 //! Aggregations and their expressions: an error has one line, and a node understands the rows of its shards.
 
 use keyspace::types::hash::HashValue;
-use search::{Aggregation, Definition, Document, Error, HybridSearch, Index, Rows, Source};
+use search::{Aggregation, Definition, Document, Error, HybridSearch, Index, RowQueue, SourceValue};
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -30,14 +30,14 @@ pub fn reply(input: &[u8]) -> Result<Vec<u8>, Error> {
     let shard = |fields: usize| {
         let (mut index, mut hash) = (Index::new(definition.clone(), 1), HashValue::new());
         hash.set_all(&FIELDS[..fields], &Default::default());
-        let source = Source::Hash { hash: &hash, now_ms: 0 };
+        let source = SourceValue::Hash { hash: &hash, now_ms: 0 };
         index.put(&[fields as u8], Document::extract(&definition, source));
-        let read_key = |_: &[u8], read: &mut dyn FnMut(Source<'_>, bool)| {
+        let read_key = |_: &[u8], read: &mut dyn FnMut(SourceValue<'_>, bool)| {
             read(source, fields == FIELDS.len());
             Ok(())
         };
         let rows = aggregation.scan((&definition, &index), None, &read_key, 1, is_late)?;
-        Ok(Rows::decode(&rows.encode()).expect("rows"))
+        Ok(RowQueue::decode(&rows.encode()).expect("rows"))
     };
     let (parts, mut out) = ((2..=FIELDS.len()).map(shard).collect::<Result<_, Error>>()?, Vec::new());
     let written =

@@ -2,9 +2,9 @@
 
 use acl::Acl;
 use cluster_bus::NodesConf;
-use command_table::Mode;
+use command_table::ProcessMode;
 use config::text_file::{self, Syntax};
-use config::{Settings, Values, rewritten, text_of};
+use config::{Settings, ParamValues, rewritten, text_of};
 use protocol::request::split_quoted;
 use server::process::config_file::ParsedConfig;
 use std::sync::LazyLock;
@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 /// The settings of a server whose ACL file is a temporary one.
 static ACL_FILE: LazyLock<(NamedTempFile, Settings)> = LazyLock::new(|| {
     let file = NamedTempFile::new().expect("a temporary file");
-    let mut values = Values::default();
+    let mut values = ParamValues::default();
     values.preset("aclfile", &file.path().to_string_lossy());
     (file, Settings::from_values(&values))
 });
@@ -36,13 +36,13 @@ fn includes_files(text: &[u8]) -> bool {
 }
 
 fn directives(text: &str) {
-    let mut loaded = ParsedConfig::new(Mode::Server);
+    let mut loaded = ParsedConfig::new(ProcessMode::Server);
     if loaded.read_text(text, "input").is_err() {
         return;
     }
     drop(Settings::from_values(&loaded.values));
     let written = rewritten(text, &loaded.values, &[]);
-    let mut again = ParsedConfig::new(Mode::Server);
+    let mut again = ParsedConfig::new(ProcessMode::Server);
     again.read_text(&written, "rewritten").unwrap_or_else(|error| panic!("{error}\n{written:?}"));
 }
 

@@ -2,7 +2,7 @@
 //! is served without one.
 
 use balas_tests::server::free_port;
-use config::{Config, Values};
+use config::{Config, ParamValues};
 use node::Server;
 use socket2::{Domain, Socket, Type};
 use std::io::{Read, Write};
@@ -13,7 +13,7 @@ use std::sync::{Arc, LazyLock};
 /// The HTTP port of a node that has no port for clients, so that the dashboard connects to nothing.
 static ADDRESS: LazyLock<SocketAddr> = LazyLock::new(|| {
     crate::register_commands();
-    let (port, mut values) = (free_port(), Values::default());
+    let (port, mut values) = (free_port(), ParamValues::default());
     let directives = [
         ("bind", "127.0.0.1"),
         ("port", "0"),

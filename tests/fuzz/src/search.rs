@@ -1,7 +1,7 @@
 //! Search queries: a query is refused with an error of one line, or it finds no more than the index has.
 
 use keyspace::types::hash::HashValue;
-use search::{Definition, Document, Hits, Index, Request, Source};
+use search::{Definition, Document, Hits, Index, Request, SourceValue};
 use std::sync::{Arc, LazyLock};
 
 const SCHEMA: &str = "i SCHEMA title TEXT INDEXEMPTY body TEXT NOSTEM tags TAG n NUMERIC INDEXMISSING place GEO \
@@ -21,7 +21,7 @@ static INDEX: LazyLock<(Arc<Definition>, Index)> = LazyLock::new(|| {
     for len in 1..=fields.len() {
         let mut hash = HashValue::new();
         hash.set_all(&fields[..len], &Default::default());
-        index.put(&[len as u8], Document::extract(&definition, Source::Hash { hash: &hash, now_ms: 0 }));
+        index.put(&[len as u8], Document::extract(&definition, SourceValue::Hash { hash: &hash, now_ms: 0 }));
         index.update_graph();
     }
     (definition, index)

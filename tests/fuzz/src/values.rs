@@ -8,7 +8,7 @@ use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
 use keyspace::types::list::{End, InsertSide, ListValue};
 use keyspace::types::set::SetValue;
-use keyspace::types::stream::{NewId, StreamId, StreamValue, Trim, TrimTo};
+use keyspace::types::stream::{NewId, StreamId, StreamValue, TrimOptions, TrimStrategy};
 use keyspace::types::zset::ZSetValue;
 use keyspace::{Object, ValueRef};
 use persistence::rdb::{Value, dump, restore};
@@ -233,7 +233,7 @@ fn stream(mut stream: StreamValue, limits: &Limits) {
         pending.into_iter().for_each(|id| assert!(group.acknowledge(id)));
         assert!(stream.destroy_group(&name));
     }
-    stream.trim(&Trim::exact(TrimTo::MaxLen(ids.len() as u64 / 2)));
+    stream.trim(&TrimOptions::exact(TrimStrategy::MaxLen(ids.len() as u64 / 2)));
     stream.delete_all(&ids);
     assert!(stream.len() <= 1);
 }

@@ -16,8 +16,8 @@
 extern crate self as threads;
 
 // `threads` and `write-log` are links to the server's directories, so that the package of this crate contains the files.
-#[path = "threads/bell.rs"]
-pub mod bell;
+#[path = "threads/wake_signal.rs"]
+pub mod wake_signal;
 #[path = "threads/gate.rs"]
 pub mod gate;
 #[path = "write-log/lanes.rs"]

@@ -3,7 +3,7 @@
 use balas_tests::cluster::Cluster;
 use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
-use cluster_bus::wire::{Body, Extension, Header, Heartbeat, Message, MessageFlags};
+use cluster_bus::wire::{Body, Extension, Header, HeartbeatKind, Message, MessageFlags};
 use cluster_bus::{Epoch, NodeFlags, NodeId, NodeIp, SLOT_BITMAP_LEN};
 use std::fs;
 use std::io::{Read, Write};
@@ -206,7 +206,7 @@ fn send_odd_names(server: &Server, (sender, port): (NodeId, u16), random: &mut f
         message_flags: MessageFlags::default(),
     };
     let extensions = vec![Extension::Hostname(&hostname), Extension::HumanNodename(&nodename)];
-    let body = Body::Heartbeat { kind: Heartbeat::Ping, gossip: Vec::new(), extensions };
+    let body = Body::Heartbeat { kind: HeartbeatKind::Ping, gossip: Vec::new(), extensions };
     let mut stream =
         TcpStream::connect(("127.0.0.1", server.port + BUS_PORT_OFFSET)).expect("the bus listens");
     stream.write_all(&Message { header, body }.encode()).expect("it is connected");

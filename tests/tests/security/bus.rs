@@ -3,7 +3,7 @@
 use balas_tests::cluster::Cluster;
 use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
-use cluster_bus::wire::{Body, Header, Heartbeat, Message, MessageFlags};
+use cluster_bus::wire::{Body, Header, HeartbeatKind, Message, MessageFlags};
 use cluster_bus::{Epoch, NodeFlags, NodeId, NodeIp, SLOT_BITMAP_LEN};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -36,7 +36,7 @@ fn attack(target: &Server, members: &[NodeId]) {
     let (all, none) = ([0xff; SLOT_BITMAP_LEN], [0; SLOT_BITMAP_LEN]);
     for &sender in members.iter().chain([&stranger]) {
         let heartbeat = |kind| Body::Heartbeat { kind, gossip: Vec::new(), extensions: Vec::new() };
-        let mut bodies = [Heartbeat::Meet, Heartbeat::Ping, Heartbeat::Pong].map(heartbeat).to_vec();
+        let mut bodies = [HeartbeatKind::Meet, HeartbeatKind::Ping, HeartbeatKind::Pong].map(heartbeat).to_vec();
         bodies.extend(members.iter().map(|&node| Body::Fail { node }));
         bodies.extend(members.iter().map(|&node| Body::Update {
             config_epoch: Epoch(900),

@@ -17,10 +17,10 @@ use client::{Address, ConnectionSettings};
 use common::approval::ConfirmOptions;
 use std::path::PathBuf;
 
-pub(crate) use common::connection::{self, Login, Seed, SeedLocation, SentinelLogin};
-pub(crate) use local::{DEFAULT_DIR, DownArgs, FailoverTest, Run, Up};
+pub(crate) use common::connection::{self, LoginArgs, SeedArgs, SeedLocation, SentinelLoginArgs};
+pub(crate) use local::{DEFAULT_DIR, DownArgs, FailoverTestArgs, RunArgs, UpArgs};
 pub(crate) use sentinel::{
-    SentinelCommand, SentinelFailover, SentinelFailoverTest, SentinelRecover, SentinelSeed,
+    SentinelCommand, SentinelFailoverArgs, SentinelFailoverTestArgs, SentinelRecoverArgs, SentinelSeedArgs,
 };
 
 #[derive(Parser)]
@@ -45,19 +45,19 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Change(change::ChangeCommand),
     /// Shows live load, memory usage, lag and problems for a server, cluster or Sentinel group
-    Top(top::Top),
+    Top(top::TopArgs),
     /// Reports which keys use the most memory in a deployment, backup or RDB file
-    Memory(memory::Memory),
+    Memory(memory::MemoryArgs),
     /// Backs up a server, Sentinel group or cluster to a directory or S3
-    Backup(backup::args::Backup),
+    Backup(backup::args::BackupArgs),
     /// Loads a backup or RDB files into a running server or cluster
-    Restore(backup::args::Restore),
+    Restore(backup::args::RestoreArgs),
     /// Compares the data in two servers, clusters, backups or RDB files (read-only)
     Diff(Box<backup::diff::Args>),
     /// Checks whether a running Redis or Valkey deployment can migrate to Balas (read-only)
-    CheckMove(CheckMove),
+    CheckMove(CheckMoveArgs),
     /// Copies search index definitions from a running Redis or Valkey server to Balas
-    CopyIndexes(CopyIndexes),
+    CopyIndexes(CopyIndexesArgs),
     /// Prints a shell completion script
     Completions {
         /// The shell to generate completions for
@@ -71,7 +71,7 @@ pub(crate) enum Command {
 }
 
 #[derive(Args)]
-pub(crate) struct CheckMove {
+pub(crate) struct CheckMoveArgs {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,
@@ -84,12 +84,12 @@ pub(crate) struct CheckMove {
     #[command(flatten)]
     pub place: SeedLocation,
     #[command(flatten)]
-    pub login: SentinelLogin,
+    pub login: SentinelLoginArgs,
 }
 
 #[derive(Args)]
 #[command(after_help = "The connection options apply to both servers. Use URIs if their credentials differ.")]
-pub(crate) struct CopyIndexes {
+pub(crate) struct CopyIndexesArgs {
     /// Any node that has the indexes: HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
     #[arg(value_parser = connection::address_or_uri)]
     pub source: ConnectionSettings,
@@ -105,17 +105,17 @@ pub(crate) struct CopyIndexes {
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub login: Login,
+    pub login: LoginArgs,
 }
 
 #[derive(Subcommand)]
 pub(crate) enum ClusterCommand {
     /// Starts a local cluster, or resumes the one in DIR
-    Up(Up),
+    Up(UpArgs),
     /// Runs a command against a temporary cluster on free ports and returns its exit code
-    Run(Run),
+    Run(RunArgs),
     /// Starts a temporary cluster, server or Sentinel group that a test controls through JSON lines
-    Control(control::Control),
+    Control(control::ControlArgs),
     /// Removes the cluster of 'run' when the standard input ends or DIR is gone
     #[command(hide = true)]
     CleanUp { dir: PathBuf },
@@ -129,25 +129,25 @@ pub(crate) enum ClusterCommand {
     /// Stops the cluster in DIR
     Down(DownArgs),
     /// Creates a cluster from running, empty nodes
-    Create(Create),
+    Create(CreateArgs),
     #[command(flatten)]
     Resize(resize::ResizeCommand),
     /// Promotes a replica in place of its running master, without losing writes
-    Failover(roles::Failover),
+    Failover(roles::FailoverArgs),
     /// Promotes replicas when masters are lost and automatic failover is stuck, or forces a shard to use one node's data
-    Recover(roles::Recover),
+    Recover(roles::RecoverArgs),
     /// Performs a rolling restart or upgrade with your command, failing over each master first
-    Restart(roles::Restart),
+    Restart(roles::RestartArgs),
     /// Checks that all slots are covered and all nodes agree
     Check(InspectArgs),
     /// Shows each node's role, slots, memory usage, keys, hit rate and replication lag
     Status(InspectArgs),
     /// Runs smoke tests: cluster state, slot coverage, basic commands, latency and hit rate
-    Test(Test),
+    Test(SmokeTestArgs),
     /// Kills a master of the cluster in DIR, measures the outage and restarts the node
-    FailoverTest(FailoverTest),
+    FailoverTest(FailoverTestArgs),
     /// Redirects clients of the cluster in DIR to mapped ports, as with Testcontainers
-    Announce(announce::Announce),
+    Announce(announce::AnnounceArgs),
 }
 
 #[derive(Args)]
@@ -159,22 +159,22 @@ pub(crate) struct InspectArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub seed: Seed,
+    pub seed: SeedArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct Test {
+pub(crate) struct SmokeTestArgs {
     /// Print one line of JSON
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub seed: Seed,
+    pub seed: SeedArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct Create {
+pub(crate) struct CreateArgs {
     /// All nodes of the new cluster
     #[arg(required = true, value_name = "HOST:PORT", value_parser = connection::member_address)]
     pub nodes: Vec<Address>,
@@ -184,5 +184,5 @@ pub(crate) struct Create {
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub login: Login,
+    pub login: LoginArgs,
 }

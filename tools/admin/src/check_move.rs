@@ -5,7 +5,7 @@ mod keys;
 mod replication;
 mod to_cluster;
 
-use crate::args::CheckMove;
+use crate::args::CheckMoveArgs;
 use client::printable;
 use common::parallel::in_parallel;
 use common::print_line;
@@ -16,7 +16,7 @@ use survey::{Error, Kind, Node, Role, Survey, by_text};
 
 pub use inspect::ServerChecks;
 
-pub(crate) fn run(args: &CheckMove, abilities: ServerChecks) -> Result<(), Error> {
+pub(crate) fn run(args: &CheckMoveArgs, abilities: ServerChecks) -> Result<(), Error> {
     let logins = args.login.load()?;
     let (mut nodes, mut findings, mut kinds) = (BTreeMap::<String, Node>::new(), Vec::new(), Vec::new());
     let mut seeds = vec![args.node.clone()];

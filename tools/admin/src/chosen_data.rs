@@ -2,7 +2,7 @@
 //! the data on the other nodes of its shard.
 
 use client::{Address, Info};
-use common::approval::{AffectedData, Approval, ConfirmOptions, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, ConfirmOptions, KeySelection, Loss, LossPermit, Plan};
 use common::print_line;
 use survey::Error;
 use survey::table::{Align, Table, plural};
@@ -46,7 +46,7 @@ pub(crate) fn approve(
         });
         plan.losses.push(Loss::deletion(
             other,
-            AffectedData::Keys(Keys::all()),
+            AffectedData::Keys(KeySelection::all()),
             info.as_ref().map(Info::keys),
         ));
     }

@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use survey::Error;
 
-pub fn run_cli(args: Vec<OsString>, builtin: cli::Builtin) -> ExitCode {
+pub fn run_cli(args: Vec<OsString>, builtin: cli::EmbedderConfig) -> ExitCode {
     let read_script = |path: &Path| Ok(config::text_file::content(&std::fs::read(path)?)?);
     run(&stock::cli(), args, |args, dir| {
         let wants_internal_addresses = dir.is_some_and(DeploymentDir::has_mapped_ports);
-        cli::run(args, cli::Builtin { read_script, wants_internal_addresses, ..builtin })
+        cli::run(args, cli::EmbedderConfig { read_script, wants_internal_addresses, ..builtin })
     })
 }
 

@@ -1,7 +1,7 @@
 //! `balas copy-indexes`: copies search index definitions from a running Redis or Valkey server to Balas. It never
 //! deletes anything, so it is safe to rerun.
 
-use crate::args::CopyIndexes;
+use crate::args::CopyIndexesArgs;
 use backup::index_info;
 use client::{Client, Value, field, printable};
 use common::approval::{LossPermit, Plan};
@@ -20,7 +20,7 @@ struct IndexCopier {
     failures: Vec<String>,
 }
 
-pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
+pub(crate) fn run(args: CopyIndexesArgs) -> Result<(), Error> {
     let [source, target] = [args.source, args.target].map(|access| {
         Ok::<_, Error>(Client::discover_master(&access.address(), &args.login.auth_for(access, false)?)?)
     });

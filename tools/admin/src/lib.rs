@@ -32,9 +32,9 @@ use args::Command;
 use common::{print_error, print_line};
 use std::ffi::OsString;
 use std::process::ExitCode;
-use survey::{Error, Interrupt, aftermath};
+use survey::{Error, Interrupt, interrupt_message};
 
-pub use args::top::{Top, View};
+pub use args::top::{TopArgs, View};
 pub use check_move::ServerChecks;
 pub use clients::{run_benchmark, run_cli};
 pub use program::is_command;
@@ -46,7 +46,7 @@ pub use program::suggest::advice_for_directive;
 ///
 /// Returns 0 on success. On failure, prints the reason to stderr and returns 1. `check`, `status` and `test` succeed
 /// only if the cluster is healthy. `balas diff` uses the exit codes of `diff(1)`.
-pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: ServerChecks) -> ExitCode {
+pub fn run(args: &[OsString], top: fn(&TopArgs) -> ExitCode, abilities: ServerChecks) -> ExitCode {
     let command = match program::parse(args, abilities.has_command) {
         Ok(command) => locate::first_node(command).and_then(explain_signals),
         Err(code) => return code,
@@ -72,7 +72,7 @@ pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: ServerChecks
     result.unwrap_or_else(|error| {
         print_error!("balas: {error}");
         if Interrupt::has_happened() {
-            aftermath::print();
+            interrupt_message::print();
         }
         ExitCode::FAILURE
     })
@@ -80,7 +80,7 @@ pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: ServerChecks
 
 fn explain_signals(command: Command) -> Result<Command, Error> {
     if let Some(advice) = interruption::advice(&command) {
-        aftermath::declare(advice);
+        interrupt_message::declare(advice);
         Interrupt::explain_signals()?;
     }
     Ok(command)

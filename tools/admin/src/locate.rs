@@ -13,12 +13,12 @@
 use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
 use crate::args::{
-    ClusterCommand, Command, DEFAULT_DIR, Login, Seed, SeedLocation, SentinelCommand, SentinelSeed,
+    ClusterCommand, Command, DEFAULT_DIR, LoginArgs, SeedArgs, SeedLocation, SentinelCommand, SentinelSeedArgs,
 };
 use client::{Address, Auth, ConnectionSettings};
 use common::connection::{environment_has_address, member_address};
 use common::print_error;
-use local::dir::{Deployment, DeploymentDir, NodeDir, Role};
+use local::dir::{DeploymentKind, DeploymentDir, NodeDir, Role};
 use local::options::Topology;
 use local::process;
 use std::io::ErrorKind;
@@ -139,7 +139,7 @@ fn is_named(place: &SeedLocation) -> bool {
 }
 
 /// Finds the seed for a command that acts on one node. By default, that node's address is the seed.
-fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
+fn cluster_of(node: &str, seed: &mut SeedArgs) -> Result<(), Error> {
     if let Ok(address) = node.parse()
         && !seed.place.is_given()
     {
@@ -159,11 +159,11 @@ fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
 }
 
 /// Finds the seed for a cluster command. Returns the local deployment if the seed was found in one.
-fn cluster_node(seed: &mut Seed, effect: CommandEffect) -> Result<Option<DeploymentDir>, Error> {
+fn cluster_node(seed: &mut SeedArgs, effect: CommandEffect) -> Result<Option<DeploymentDir>, Error> {
     let dir = match &seed.place.options.nodes_dir {
-        Some(dir) => Some(DeploymentDir::open(dir, Deployment::Cluster)?),
+        Some(dir) => Some(DeploymentDir::open(dir, DeploymentKind::Cluster)?),
         None if is_named(&seed.place) => None,
-        None => DeploymentDir::find(Path::new(DEFAULT_DIR), Deployment::Cluster)?.inspect(|_| {
+        None => DeploymentDir::find(Path::new(DEFAULT_DIR), DeploymentKind::Cluster)?.inspect(|_| {
             if effect == CommandEffect::Writes {
                 announce(DEFAULT_DIR);
             }
@@ -178,10 +178,10 @@ fn cluster_node(seed: &mut Seed, effect: CommandEffect) -> Result<Option<Deploym
 
 /// Finds the seed Sentinel. The default address in the environment is ignored because it refers to a server.
 /// `BALAS_SENTINELS`, which `cluster run` exports, is used instead.
-fn sentinel(seed: &mut SentinelSeed, effect: CommandEffect) -> Result<(), Error> {
+fn sentinel(seed: &mut SentinelSeedArgs, effect: CommandEffect) -> Result<(), Error> {
     let login = &mut seed.login.servers;
     seed.sentinel = match &seed.place.options.nodes_dir {
-        Some(dir) => in_dir(&DeploymentDir::open(dir, Deployment::Sentinel)?, login)?,
+        Some(dir) => in_dir(&DeploymentDir::open(dir, DeploymentKind::Sentinel)?, login)?,
         None if seed.place.is_given() => {
             login.defaults = seed.place.access();
             login.defaults.port.get_or_insert(SENTINEL_PORT);
@@ -209,7 +209,7 @@ fn sentinel_of_run() -> Option<Address> {
 }
 
 /// Finds the seed for a command that works with any kind of deployment.
-fn any_node(place: &SeedLocation, login: &mut Login, effect: CommandEffect) -> Result<Address, Error> {
+fn any_node(place: &SeedLocation, login: &mut LoginArgs, effect: CommandEffect) -> Result<Address, Error> {
     match &place.options.nodes_dir {
         Some(dir) => in_dir(&open_any(dir)?, login),
         None if is_named(place) => at_address(place, login),
@@ -217,7 +217,7 @@ fn any_node(place: &SeedLocation, login: &mut Login, effect: CommandEffect) -> R
     }
 }
 
-fn at_address(place: &SeedLocation, login: &mut Login) -> Result<Address, Error> {
+fn at_address(place: &SeedLocation, login: &mut LoginArgs) -> Result<Address, Error> {
     login.defaults = place.access();
     login.defaults.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
     Ok(login.defaults.address())
@@ -227,7 +227,7 @@ fn at_address(place: &SeedLocation, login: &mut Login) -> Result<Address, Error>
 fn by_default(
     dirs: &[&'static str],
     port: u16,
-    login: &mut Login,
+    login: &mut LoginArgs,
     effect: CommandEffect,
 ) -> Result<Address, Error> {
     let dirs = running(dirs);
@@ -279,11 +279,11 @@ fn is_unused(port: u16) -> bool {
 }
 
 pub(crate) fn open_any(dir: &Path) -> Result<DeploymentDir, Error> {
-    DeploymentDir::open(dir, Deployment::Sentinel).or_else(|_| DeploymentDir::open(dir, Deployment::Cluster))
+    DeploymentDir::open(dir, DeploymentKind::Sentinel).or_else(|_| DeploymentDir::open(dir, DeploymentKind::Cluster))
 }
 
 /// Returns the seed node of a local deployment, and uses its credentials as the defaults in `login`.
-fn in_dir(dir: &DeploymentDir, login: &mut Login) -> Result<Address, Error> {
+fn in_dir(dir: &DeploymentDir, login: &mut LoginArgs) -> Result<Address, Error> {
     let Auth { password, socket, wants_internal_addresses, .. } = dir.auth()?;
     login.defaults.password = password;
     login.defaults.has_tls = Some(dir.has_tls());

@@ -3,7 +3,7 @@
 use crate::gzip;
 use crate::lease::{Lease, Stage};
 use crate::manifest::{self, Manifest, ManifestFile, SCANNED};
-use crate::storage::{Location, OpenFile, Section, if_found};
+use crate::storage::{Location, OpenFile, SectionReader, if_found};
 use client::{Address, printable};
 use common::progress::counted;
 use persistence::gzip::skip_padding;
@@ -244,11 +244,11 @@ impl RdbFile {
         }
     }
 
-    pub fn section(&self, range: Range<u64>) -> Section<'_> {
+    pub fn section(&self, range: Range<u64>) -> SectionReader<'_> {
         self.file.section(range)
     }
 
-    pub fn whole(&self) -> Section<'_> {
+    pub fn whole(&self) -> SectionReader<'_> {
         self.section(0..self.bytes)
     }
 
@@ -285,7 +285,7 @@ impl RdbFile {
     }
 }
 
-struct ChainedSections<'f>(VecDeque<Section<'f>>);
+struct ChainedSections<'f>(VecDeque<SectionReader<'f>>);
 
 impl Read for ChainedSections<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

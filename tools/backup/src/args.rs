@@ -4,7 +4,7 @@ use clap::{Arg, Args, Command, ValueHint};
 use client::Address;
 use client::topology::SlotRange;
 use common::approval::ConfirmOptions;
-use common::connection::SentinelLogin;
+use common::connection::SentinelLoginArgs;
 use common::connection::{SeedLocation, SeedOptions, address_or_uri};
 use common::invocation::{program, shell_word};
 use records::DatabaseMap;
@@ -30,7 +30,7 @@ const VERBS: [(&str, &str, &[&str]); 4] = [
 ];
 
 /// Adds the subcommands to the definition of `backup`, so that they appear in the help. They are parsed by
-/// [`Backup::read_words`] rather than clap, because a directory can have the same name as a subcommand.
+/// [`BackupArgs::read_words`] rather than clap, because a directory can have the same name as a subcommand.
 pub fn with_verbs(backup: Command) -> Command {
     let directory = Arg::new("DIRECTORY")
         .required(true)
@@ -48,12 +48,12 @@ pub fn with_verbs(backup: Command) -> Command {
 #[command(
     override_usage = "balas backup [OPTIONS] [HOST:PORT] <DIRECTORY>\n       balas backup <list|verify|prune|release> [OPTIONS] <DIRECTORY>"
 )]
-pub struct Backup {
+pub struct BackupArgs {
     /// The address or URI of any node, followed by a directory or s3://BUCKET/PREFIX. Each backup needs its own directory unless you
     /// pass --dated
     #[arg(required = true, value_name = "HOST:PORT|DIRECTORY")]
     words: Vec<PathBuf>,
-    /// Set by [`Backup::read_words`].
+    /// Set by [`BackupArgs::read_words`].
     #[arg(skip)]
     pub directory: PathBuf,
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub struct Backup {
     #[arg(long)]
     pub release: bool,
     #[command(flatten)]
-    pub retention: Retention,
+    pub retention: RetentionArgs,
     #[command(flatten)]
     pub consent: ConfirmOptions,
     /// Read from the masters, not from their replicas
@@ -108,7 +108,7 @@ pub struct Backup {
     pub access: AccessOptions,
 }
 
-impl Backup {
+impl BackupArgs {
     /// Extracts the subcommand and directory from the positional arguments. Returns the server's location.
     pub fn read_words(&mut self) -> Result<SeedLocation, Error> {
         let usage = || {
@@ -202,7 +202,7 @@ impl Backup {
 }
 
 #[derive(Args, Clone, Copy)]
-pub struct Retention {
+pub struct RetentionArgs {
     /// With prune or --dated: keep this many of the newest backups
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
@@ -211,7 +211,7 @@ pub struct Retention {
     pub keep_for: Option<Duration>,
 }
 
-impl Retention {
+impl RetentionArgs {
     pub fn is_given(&self) -> bool {
         self.keep.is_some() || self.keep_for.is_some()
     }
@@ -221,7 +221,7 @@ impl Retention {
 #[command(
     override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... <HOST:PORT>\n       balas restore --abandon [OPTIONS] <HOST:PORT>"
 )]
-pub struct Restore {
+pub struct RestoreArgs {
     /// A backup directory or RDB files (plain or gzipped, local or at s3://BUCKET/PREFIX), followed by the address or URI of a
     /// master, Sentinel or cluster node. A URI can select a single database
     #[arg(required_unless_present = "abandon", value_name = "DIRECTORY|FILE")]
@@ -270,7 +270,7 @@ pub(crate) fn database_map(text: &str) -> Result<DatabaseMap, &'static str> {
 }
 
 #[derive(Args, Clone, Copy, Default)]
-pub struct Storage {
+pub struct StorageArgs {
     /// For s3:// without AWS_ACCESS_KEY_ID: get credentials from the instance or container metadata service
     #[arg(long)]
     pub instance_credentials: bool,
@@ -292,7 +292,7 @@ pub struct AccessOptions {
     #[arg(long = "timeout", visible_alias = "wait", value_name = "SECONDS", default_value_t = WAIT_S)]
     pub wait: u32,
     #[command(flatten)]
-    pub storage: Storage,
+    pub storage: StorageArgs,
     #[command(flatten)]
-    pub login: SentinelLogin,
+    pub login: SentinelLoginArgs,
 }

@@ -2,7 +2,7 @@
 
 use crate::archive::{Archive, RdbFile};
 use crate::manifest::hex;
-use crate::storage::Section;
+use crate::storage::SectionReader;
 use client::printable;
 use common::progress;
 use indicatif::ProgressBar;
@@ -10,7 +10,7 @@ use keyspace::Type;
 use keyspace::compression::DictionaryContent;
 use keyspace::types::{LARGE_BYTES, allocated};
 use persistence::index_catalog::{self, Catalog};
-use persistence::rdb::{Checksum, Footprint, LargeValueInfo, RawEncoding, ValueBody, library};
+use persistence::rdb::{ChecksumStatus, MemoryFootprint, LargeValueInfo, RawEncoding, ValueBody, library};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::{Key, ReadError, Record, Selection};
@@ -21,13 +21,13 @@ use survey::Error;
 use survey::table::plural;
 
 /// A file's index in the archive, and a value's offset in that file.
-pub(crate) type Position = (usize, u64);
+pub(crate) type ValuePosition = (usize, u64);
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct SlotUsage {
     pub keys: u64,
     pub expiring_keys: u64,
-    pub memory: Footprint,
+    pub memory: MemoryFootprint,
     /// The overhead from the allocator rounding up string sizes.
     pub rounding_bytes: u64,
     /// The size of the largest value that must be restored in one piece. `stream_bytes` is the size of the largest
@@ -69,7 +69,7 @@ pub(crate) struct ArchiveContents {
     /// Notes about the files, to be shown to the user.
     pub notes: BTreeSet<String>,
     /// The positions of empty collections, which old Redis versions could save. They are not restored.
-    empty: BTreeSet<Position>,
+    empty: BTreeSet<ValuePosition>,
 }
 
 impl ArchiveContents {
@@ -137,7 +137,7 @@ impl ArchiveContents {
                     plural(keys, "key")
                 )));
             }
-            None if end.checksum != Checksum::Ok => {
+            None if end.checksum != ChecksumStatus::Ok => {
                 self.notes.insert(format!(
                     "{} has no checksum, so corruption may go unnoticed.",
                     file.path.display()
@@ -214,7 +214,7 @@ pub(crate) fn library_name(code: &[u8]) -> Vec<u8> {
 
 /// Validates a value by decoding it, if its type is supported and decoding needs little memory. Returns the value's
 /// estimated memory footprint, or `None` for an empty collection.
-pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<Footprint>, ReadError> {
+pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<MemoryFootprint>, ReadError> {
     raw.check(|error| {
         let key = printable(&raw.key);
         let offset = raw.range.start;
@@ -223,7 +223,7 @@ pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<F
 }
 
 struct HashingReader<'h> {
-    inner: Section<'h>,
+    inner: SectionReader<'h>,
     hash: Context,
     bar: &'h ProgressBar,
 }

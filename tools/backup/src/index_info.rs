@@ -29,9 +29,9 @@ fn description(definition: &Definition) -> Option<[Option<Value>; 4]> {
 }
 
 /// Maps each FT.CREATE option to its names in the FT.INFO replies of Redis and Valkey.
-type Options = &'static [(&'static str, &'static [&'static str])];
+type OptionNameTable = &'static [(&'static str, &'static [&'static str])];
 
-const OF_INDEX: Options = &[
+const OF_INDEX: OptionNameTable = &[
     ("ON", &["key_type"]),
     ("FILTER", &["filter"]),
     ("LANGUAGE", &["default_language", "language"]),
@@ -40,10 +40,10 @@ const OF_INDEX: Options = &[
     ("SCORE_FIELD", &["score_field"]),
     ("PAYLOAD_FIELD", &["payload_field"]),
 ];
-const LISTS: Options = &[("PREFIX", &["prefixes"]), ("STOPWORDS", &["stopwords_list", "stop_words"])];
-const OF_FIELD: Options =
+const LISTS: OptionNameTable = &[("PREFIX", &["prefixes"]), ("STOPWORDS", &["stopwords_list", "stop_words"])];
+const OF_FIELD: OptionNameTable =
     &[("WEIGHT", &["weight"]), ("SEPARATOR", &["separator"]), ("PHONETIC", &["phonetic"])];
-const OF_VECTOR: Options = &[
+const OF_VECTOR: OptionNameTable = &[
     ("TYPE", &["data_type"]),
     ("DIM", &["dim", "dimensions"]),
     ("DISTANCE_METRIC", &["distance_metric"]),
@@ -100,7 +100,7 @@ impl<'v> Properties<'v> {
         self.get(&[name]).map_or(&[], Value::items)
     }
 
-    fn options(&self, options: Options) -> Vec<Vec<u8>> {
+    fn options(&self, options: OptionNameTable) -> Vec<Vec<u8>> {
         let pairs = options.iter().map(|&(option, names)| [option.into(), self.word(names)]);
         pairs.filter(|[_, value]| !value.is_empty()).flatten().collect()
     }

@@ -38,7 +38,7 @@ pub mod diff;
 
 pub use restore::usable_bytes;
 
-use crate::args::{AccessOptions, Backup};
+use crate::args::{AccessOptions, BackupArgs};
 use archive::Archive;
 use common::print_line;
 use common::progress::counted;
@@ -55,8 +55,8 @@ pub use records::Record;
 pub use restore::run as restore;
 pub use series::open;
 
-/// Runs `balas backup`. Requires: [`Backup::read_words`] has succeeded.
-pub fn run(args: &Backup) -> Result<(), Error> {
+/// Runs `balas backup`. Requires: [`BackupArgs::read_words`] has succeeded.
+pub fn run(args: &BackupArgs) -> Result<(), Error> {
     let directory = args.access.location(&args.directory)?;
     let name = args.access.series.as_deref();
     if args.verify {

@@ -6,7 +6,7 @@
 //!
 //! **Invariant:** a backup is deleted only if a newer, complete backup in the same series covers all of its slots.
 
-use crate::args::Retention;
+use crate::args::RetentionArgs;
 use crate::lease;
 use crate::manifest::{Manifest, ManifestFile};
 use crate::storage::Location;
@@ -30,7 +30,7 @@ const GOES_BACK_MS_MAX: i64 = 7 * 24 * 3_600_000;
 
 /// One backup in a series: a directory with a manifest.
 #[derive(Default)]
-pub(crate) struct Entry {
+pub(crate) struct BackupEntry {
     pub name: String,
     pub location: Location,
     pub manifest: Manifest,
@@ -40,7 +40,7 @@ pub(crate) struct Entry {
     pub is_held: bool,
 }
 
-impl Entry {
+impl BackupEntry {
     /// Whether every file in the manifest exists and has the recorded size.
     pub(crate) fn is_complete(&self) -> bool {
         self.manifest.files.iter().all(|file| self.files.get(&file.name) == Some(&file.bytes))
@@ -61,7 +61,7 @@ impl Entry {
     }
 
     /// Whether this backup can stand in for an older one of its series.
-    fn covers(&self, old: &Entry) -> bool {
+    fn covers(&self, old: &BackupEntry) -> bool {
         let (new, old) = (&self.manifest, &old.manifest);
         // Without a series name, require the two backups to share a replication ID or an address: an unnamed series can
         // mix two deployments after a replica is detached.
@@ -72,7 +72,7 @@ impl Entry {
     }
 
     /// Whether the key count has shrunk by at least `EMPTIED_FACTOR` since `old`, within `GOES_BACK_MS_MAX`.
-    fn is_emptied_since(&self, old: &Entry) -> bool {
+    fn is_emptied_since(&self, old: &BackupEntry) -> bool {
         let keys = self.manifest.keys().zip(old.manifest.keys());
         keys.is_some_and(|(new, old)| new <= old / EMPTIED_FACTOR)
             && self.time().saturating_sub(old.time()) <= GOES_BACK_MS_MAX
@@ -80,7 +80,7 @@ impl Entry {
 
     /// Whether the data has collapsed since `old`. Each old shard is compared with all shards that now have any of its
     /// slots, so that a migration is not mistaken for a collapse.
-    fn has_collapsed_since(&self, old: &Entry) -> bool {
+    fn has_collapsed_since(&self, old: &BackupEntry) -> bool {
         let has_lost = |shard: &ManifestFile| {
             let overlaps =
                 |new: &[u16; 2]| shard.slots.iter().any(|old| old[0] <= new[1] && new[0] <= old[1]);
@@ -95,15 +95,15 @@ impl Entry {
 }
 
 /// The key count, if known, and the size in bytes.
-type Size = (Option<u128>, u128);
+type BackupSize = (Option<u128>, u128);
 
-fn size<'f>(files: impl IntoIterator<Item = &'f ManifestFile>) -> Size {
+fn size<'f>(files: impl IntoIterator<Item = &'f ManifestFile>) -> BackupSize {
     files.into_iter().fold((Some(0), 0), |(keys, bytes), file| {
         (keys.zip(file.keys).map(|(sum, keys)| sum + u128::from(keys)), bytes + u128::from(file.bytes))
     })
 }
 
-fn is_halved((old_keys, old_bytes): Size, (keys, bytes): Size) -> bool {
+fn is_halved((old_keys, old_bytes): BackupSize, (keys, bytes): BackupSize) -> bool {
     old_keys.zip(keys).is_some_and(|(old, new)| old >= new + new.max(LOST_KEYS_MIN))
         || old_bytes >= bytes + bytes.max(LOST_BYTES_MIN)
 }
@@ -122,14 +122,14 @@ fn may_be_related(a: &Manifest, b: &Manifest) -> bool {
 }
 
 /// The backups of one deployment, oldest first. Never empty.
-pub(crate) struct Series(pub Vec<Entry>);
+pub(crate) struct Series(pub Vec<BackupEntry>);
 
 /// Groups the backups in a directory into series, and sets `is_held` on the held backups.
-pub(crate) fn group(entries: Vec<Entry>, now_ms: i64) -> Vec<Series> {
+pub(crate) fn group(entries: Vec<BackupEntry>, now_ms: i64) -> Vec<Series> {
     let mut groups: Vec<Series> = Vec::new();
     for entry in entries {
         let new = &entry.manifest;
-        let is_same = |Entry { manifest: old, .. }: &Entry| {
+        let is_same = |BackupEntry { manifest: old, .. }: &BackupEntry| {
             old.series == new.series
                 && (new.series.is_some() || are_related(old, new, old.machine == new.machine))
         };
@@ -137,7 +137,7 @@ pub(crate) fn group(entries: Vec<Entry>, now_ms: i64) -> Vec<Series> {
         joined.get_or_insert(Series(Vec::new())).0.push(entry);
         groups.extend(joined);
     }
-    groups.iter_mut().for_each(|group| group.0.sort_by_key(Entry::time));
+    groups.iter_mut().for_each(|group| group.0.sort_by_key(BackupEntry::time));
     groups.sort_by_key(|group| Reverse(group.newest().time()));
     let mut all: Vec<Series> = Vec::new();
     for group in groups {
@@ -156,7 +156,7 @@ impl Series {
         self
     }
 
-    fn newest(&self) -> &Entry {
+    fn newest(&self) -> &BackupEntry {
         self.0.last().expect("a series has a backup")
     }
 
@@ -171,7 +171,7 @@ impl Series {
     /// upgrade.
     fn continues(&self, earlier: &Series) -> bool {
         let old = &earlier.newest().manifest;
-        let follows = |new: &Entry| may_be_related(old, &new.manifest);
+        let follows = |new: &BackupEntry| may_be_related(old, &new.manifest);
         old.series.is_none() && old.created_unix_ms < self.0[0].time() && self.0.iter().any(follows)
     }
 
@@ -201,7 +201,7 @@ impl Series {
     }
 
     /// Whether `old` should be deleted under `retention`.
-    pub(crate) fn should_prune(&self, old: &Entry, retention: Retention, now_ms: i64) -> bool {
+    pub(crate) fn should_prune(&self, old: &BackupEntry, retention: RetentionArgs, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(old.time()).max(0) as u128;
         let newer = self.0.iter().rev().take_while(|new| new.time() > old.time());
         let mut heirs = newer.filter(|new| new.counts(now_ms) && new.covers(old));
@@ -212,9 +212,9 @@ impl Series {
     }
 
     /// Returns the candidates for `--latest`. If there are several, the user must choose.
-    pub(crate) fn candidates(&self) -> Vec<&Entry> {
+    pub(crate) fn candidates(&self) -> Vec<&BackupEntry> {
         let complete = || self.0.iter().filter(|entry| entry.is_complete());
-        let hides_later = |held: &&Entry| {
+        let hides_later = |held: &&BackupEntry| {
             let mut later = complete().filter(|new| new.time() > held.time() && new.covers(held));
             later.all(|new| new.is_emptied_since(held))
         };
@@ -223,7 +223,7 @@ impl Series {
             return Vec::new();
         };
         let wider = complete().rfind(|other| !best.covers(other)).unwrap_or(best);
-        let is_earlier_hold = |entry: &Entry| entry.is_held && entry.time() < best.time();
+        let is_earlier_hold = |entry: &BackupEntry| entry.is_held && entry.time() < best.time();
         complete()
             .filter(|entry| is_earlier_hold(entry) || [&best.name, &wider.name].contains(&&entry.name))
             .collect()
@@ -236,8 +236,8 @@ mod tests {
     use std::time::Duration;
 
     /// `shards` has the keys of each shard, such as `9+0`. `_` is a shard that is left out, and `!` releases.
-    fn entry(time: usize, shards: &str) -> Entry {
-        let mut entry = Entry { name: time.to_string(), ..Entry::default() };
+    fn entry(time: usize, shards: &str) -> BackupEntry {
+        let mut entry = BackupEntry { name: time.to_string(), ..BackupEntry::default() };
         let width = 16384 / shards.split('+').count() as u16;
         for (keys, at) in shards.trim_end_matches('!').split('+').zip(0..).filter(|(keys, _)| *keys != "_") {
             let (slots, id) = (vec![[at * width, (at + 1) * width - 1]], time.to_string());
@@ -253,13 +253,13 @@ mod tests {
         entry
     }
 
-    fn names<'e>(entries: impl IntoIterator<Item = &'e Entry>) -> String {
+    fn names<'e>(entries: impl IntoIterator<Item = &'e BackupEntry>) -> String {
         entries.into_iter().map(|entry| &*entry.name).collect()
     }
 
     #[test]
     fn a_schedule_keeps_the_backup_from_before_a_collapse() {
-        let by_age = Retention { keep: None, keep_for: Some(Duration::from_millis(2)) };
+        let by_age = RetentionArgs { keep: None, keep_for: Some(Duration::from_millis(2)) };
         for (case, history, kept, latest) in [
             ("ordinary changes", "100 130 80 90 60", "34", "4"),
             ("few keys", "5+1 2+0 1+0 1+0", "23", "3"),
@@ -277,7 +277,7 @@ mod tests {
             ("a missing shard", "50+50 50+_ 50+_ 50+_", "023", "03"),
             ("one shard before a collapse", "50+50 50+_ 0+0 0+0 0+0", "0134", "0"),
         ] {
-            for retention in [Retention { keep: Some(2), keep_for: None }, by_age] {
+            for retention in [RetentionArgs { keep: Some(2), keep_for: None }, by_age] {
                 let mut series = Series(Vec::new());
                 for (time, shards) in history.split(' ').enumerate() {
                     for held in series.0.iter_mut().filter(|entry| entry.is_held) {
@@ -308,7 +308,7 @@ mod tests {
         let mut entries = Vec::from_iter((0..3).map(|time| entry(time, "1")));
         entries[1].manifest.source = "master".into();
         entries[1].manifest.files[0].replication_id = "0".into();
-        let (series, one) = (&group(entries, 9)[0], Retention { keep: Some(1), keep_for: None });
+        let (series, one) = (&group(entries, 9)[0], RetentionArgs { keep: Some(1), keep_for: None });
         assert!(!series.should_prune(&series.0[1], one, 9));
         assert_eq!(names(series.candidates()), "12");
     }

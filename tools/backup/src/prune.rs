@@ -1,8 +1,8 @@
 //! Deletes old backups. Also releases held backups, which are exempt from pruning because they precede a large data
 //! loss.
 
-use crate::args::Retention;
-use crate::policy::{ACCEPTED, Entry, HELD, Series};
+use crate::args::RetentionArgs;
+use crate::policy::{ACCEPTED, BackupEntry, HELD, Series};
 use crate::storage::if_found;
 use crate::timeout::{self, unix_ms};
 use crate::{lease, manifest, series};
@@ -10,12 +10,12 @@ use client::printable;
 use common::approval::ConfirmOptions;
 use common::progress::counted;
 use common::{print_error, print_line};
-use survey::{Error, aftermath, prompt};
+use survey::{Error, interrupt_message, prompt};
 
-pub(crate) fn run(all: &[Series], retention: Retention, consent: ConfirmOptions) -> Result<(), Error> {
+pub(crate) fn run(all: &[Series], retention: RetentionArgs, consent: ConfirmOptions) -> Result<(), Error> {
     let (entries, now_ms, mut old) = (|| all.iter().flat_map(|series| &series.0), unix_ms(), Vec::new());
     for series in all {
-        for entry @ Entry { name, manifest, .. } in &series.0 {
+        for entry @ BackupEntry { name, manifest, .. } in &series.0 {
             if series.should_prune(entry, retention, now_ms) {
                 let name = printable(name);
                 let source = printable(&manifest.source);
@@ -38,7 +38,7 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: ConfirmOptions)
     }
     let mut deleted = 0;
     let mut kept = entries().filter(|entry| entry.is_complete()).count();
-    aftermath::set("Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.");
+    interrupt_message::set("Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.");
     let mut failures = Vec::new();
     for entry in old {
         timeout::check_signal()?;
@@ -56,7 +56,7 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: ConfirmOptions)
 
 /// Deletes a backup, or returns false if a restore from it has started. The manifest is deleted last, so that the next
 /// run can finish an interrupted deletion.
-fn delete(Entry { name, location, manifest, .. }: &Entry) -> Result<bool, Error> {
+fn delete(BackupEntry { name, location, manifest, .. }: &BackupEntry) -> Result<bool, Error> {
     let list = || {
         Ok::<_, Error>(
             if_found(location.list())

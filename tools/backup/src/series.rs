@@ -3,7 +3,7 @@
 
 use crate::archive::Archive;
 use crate::manifest::{self, Manifest};
-use crate::policy::{self, Entry, Series};
+use crate::policy::{self, BackupEntry, Series};
 use crate::storage::{Listing, Location, UNFINISHED, if_found};
 use crate::timeout::{self, unix_ms};
 use client::printable;
@@ -109,7 +109,7 @@ fn note_unusable(location: &Location, reason: &str) {
     print_error!("{}", printable(format!("{} is not a usable backup: {reason}.", location.path.display())));
 }
 
-fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) -> io::Result<Option<Entry>> {
+fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) -> io::Result<Option<BackupEntry>> {
     if !files.contains_key(manifest::NAME) {
         if files.keys().any(|name| manifest::is_of_shard(name.trim_end_matches(UNFINISHED))) {
             note_unusable(location, "it is still being written, or was interrupted");
@@ -120,7 +120,7 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
     let Ok(manifest) = Manifest::parse(&manifest::text_in(location)?).map_err(note) else { return Ok(None) };
     let name = name.to_owned();
     let files = files.clone();
-    let entry = Entry { name, location: location.clone(), manifest, files, is_held: false };
+    let entry = BackupEntry { name, location: location.clone(), manifest, files, is_held: false };
     if !entry.is_complete() {
         note_unusable(location, "a file is missing or has the wrong size");
     }
@@ -128,7 +128,7 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
 }
 
 /// Describes anything unusual about a backup.
-pub(crate) fn remark(entry: &Entry) -> Option<String> {
+pub(crate) fn remark(entry: &BackupEntry) -> Option<String> {
     let text = if entry.is_held {
         "is the last backup taken before data loss. It is kept until you run 'balas backup release'"
     } else if entry.manifest.lacks_shard() {
@@ -148,12 +148,12 @@ pub(crate) fn remark(entry: &Entry) -> Option<String> {
 }
 
 /// Formats the backups as a table, followed by any remarks about them.
-fn describe(entries: &[(&Series, &Entry)]) -> String {
+fn describe(entries: &[(&Series, &BackupEntry)]) -> String {
     use Align::{Left, Right};
     let titles = ["name", "created", "source", "slots", "keys", "size", "series"];
     let columns = titles.into_iter().zip([Left, Left, Left, Right, Right, Right, Left]);
     let mut rows = Table::new(&Vec::from_iter(columns));
-    for (series, Entry { name, manifest, .. }) in entries {
+    for (series, BackupEntry { name, manifest, .. }) in entries {
         let keys = manifest.keys().map_or("?".to_owned(), |keys| keys.to_string());
         let slots = manifest.slot_count.to_string();
         let size = table::bytes(manifest.bytes());
@@ -172,7 +172,7 @@ fn describe(entries: &[(&Series, &Entry)]) -> String {
 }
 
 /// Returns the backups that `of` selects from each series, oldest first.
-fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&Entry>) -> Vec<(&Series, &Entry)> {
+fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&BackupEntry>) -> Vec<(&Series, &BackupEntry)> {
     let mut entries = Vec::from_iter(all.iter().flat_map(|series| std::iter::repeat(series).zip(of(series))));
     entries.sort_by_key(|(_, entry)| entry.manifest.created_unix_ms);
     entries
@@ -192,7 +192,7 @@ pub(crate) fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<
 }
 
 /// Prints the chosen backup to stderr, and returns its directory.
-fn announce(entry: &Entry) -> Location {
+fn announce(entry: &BackupEntry) -> Location {
     let which = if entry.is_held { "latest good" } else { "latest" };
     print_error!("The {which} backup is {}.", printable(entry.location.path.display().to_string()));
     if let Some(remark) = remark(entry) {
@@ -228,7 +228,7 @@ pub fn open(sources: &[Location], takes_latest: bool, name: Option<&str>) -> Res
 pub(crate) fn list(directory: &Location, name: Option<&str>, is_json: bool) -> Result<(), Error> {
     let all = read(directory, name)?;
     let entries = select(&all, |series| series.0.iter().filter(|entry| entry.is_complete()).collect());
-    let to_json = |(series, entry): &(&Series, &Entry)| {
+    let to_json = |(series, entry): &(&Series, &BackupEntry)| {
         serde_json::json!({
             "name": entry.name,
             "location": entry.location.path.to_string_lossy(),

@@ -22,7 +22,7 @@ pub(crate) fn catch_signals() -> Result<(), Error> {
     std::thread::spawn(move || {
         let _ = clock::pause(u64::MAX, interrupt);
         sleep(CLEANUP_MS);
-        survey::aftermath::print();
+        survey::interrupt_message::print();
         std::process::exit(1);
     });
     Ok(())

@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::error::{Error, name};
-use crate::load::Load;
+use crate::load::Workload;
 use crate::node::{self, Node};
 use crate::options::{Format, MAX_VALUE_BYTES, Options};
 use crate::output::{ProgressLine, print, warn};
@@ -158,7 +158,7 @@ impl Benchmark {
     }
 
     fn spawn(&mut self, options: Arc<Options>, request: Vec<u8>) -> Result<Workers, Error> {
-        Workers::spawn(Load::new(options, request, self.seeds.u64(..))?, self.topology.clone())
+        Workers::spawn(Workload::new(options, request, self.seeds.u64(..))?, self.topology.clone())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::clock;
 use crate::error::Error;
-use crate::load::{Batch, Load};
+use crate::load::{Batch, Workload};
 use crate::node::Node;
 use crate::replies::{Failure, RefusedRequests, ReplyCounter};
 use crate::stream::Stream;
@@ -50,7 +50,7 @@ pub(crate) struct BatchResult {
 }
 
 pub(crate) struct Connection<'a> {
-    load: &'a Load,
+    load: &'a Workload,
     node: Arc<Node>,
     stream: Stream,
     state: State,
@@ -63,7 +63,7 @@ pub(crate) struct Connection<'a> {
 
 impl<'a> Connection<'a> {
     pub(crate) fn open(
-        load: &'a Load,
+        load: &'a Workload,
         node: Arc<Node>,
         registry: &Registry,
         token: Token,

@@ -16,12 +16,12 @@ const MAX_BATCHES_GIB: usize = 16;
 /// The sequence numbers of the requests in one pipeline.
 pub(crate) type Batch = Range<u64>;
 
-pub(crate) struct Load {
+pub(crate) struct Workload {
     pub options: Arc<Options>,
     pub template: Template,
     /// One copy of the request for each position in the pipeline.
     pub batch_bytes: Vec<u8>,
-    pub setup: Setup,
+    pub setup: SetupCommands,
     pub pace: Option<RateLimiter>,
     seed: u64,
     issued: AtomicU64,
@@ -36,8 +36,8 @@ pub(crate) struct RequestTotals {
     pub latency_sum_us: u64,
 }
 
-impl Load {
-    pub(crate) fn new(options: Arc<Options>, request: Vec<u8>, seed: u64) -> Result<Load, Error> {
+impl Workload {
+    pub(crate) fn new(options: Arc<Options>, request: Vec<u8>, seed: u64) -> Result<Workload, Error> {
         let template = Template::new(request, options.keyspace, options.is_cluster);
         // A batch without placeholders never changes, so all clients share one copy.
         let copies = if template.has_placeholders() { options.clients } else { 1 };
@@ -46,9 +46,9 @@ impl Load {
         {
             return Err(Error::TooLarge { limit_gib: MAX_BATCHES_GIB });
         }
-        Ok(Load {
+        Ok(Workload {
             batch_bytes: template.request().repeat(options.pipeline),
-            setup: Setup::of(&options),
+            setup: SetupCommands::of(&options),
             pace: options.requests_per_s.map(|rate| RateLimiter::new(rate, options.pipeline as u64)),
             options,
             template,
@@ -106,14 +106,14 @@ impl Load {
 
 /// The commands sent on each new connection, such as AUTH and SELECT.
 #[derive(Default)]
-pub(crate) struct Setup {
+pub(crate) struct SetupCommands {
     pub bytes: Vec<u8>,
     pub commands: u64,
 }
 
-impl Setup {
-    fn of(options: &Options) -> Setup {
-        let mut setup = Setup::default();
+impl SetupCommands {
+    fn of(options: &Options) -> SetupCommands {
+        let mut setup = SetupCommands::default();
         if let Some(command) = options.auth.command() {
             setup.add(&command);
         }

@@ -10,11 +10,11 @@ pub(crate) struct Node {
     /// The resolved IP address that accepted a connection. `None` for a Unix socket.
     pub ip: Option<IpAddr>,
     /// The server's persistence settings, or `None` if it does not allow CONFIG.
-    pub persistence: Option<Persistence>,
+    pub persistence: Option<PersistenceConfig>,
 }
 
 /// The `save` and `appendonly` settings. The report shows them because they often explain slow results.
-pub(crate) struct Persistence {
+pub(crate) struct PersistenceConfig {
     pub save: String,
     pub appendonly: String,
 }
@@ -24,7 +24,7 @@ impl Node {
     pub(crate) fn visit(endpoint: &Endpoint, auth: &Auth) -> Result<Node, Error> {
         let mut connection = log_in(endpoint, auth)?;
         let ip = connection.socket().peer_ip();
-        let persistence = match Persistence::ask(&mut connection) {
+        let persistence = match PersistenceConfig::ask(&mut connection) {
             Ok(persistence) => persistence,
             Err(ClientError::Reply(text)) => return Err(Error::Refused(endpoint.clone(), text)),
             // Some proxies close the connection on CONFIG. Continue without the settings if the server still answers
@@ -48,9 +48,9 @@ impl Node {
     }
 }
 
-impl Persistence {
+impl PersistenceConfig {
     /// Reads the persistence settings. An error reply is an `Err` only if it would affect every other command too.
-    fn ask(connection: &mut Connection) -> Result<Option<Persistence>, ClientError> {
+    fn ask(connection: &mut Connection) -> Result<Option<PersistenceConfig>, ClientError> {
         let mut directive = |name| {
             let reply = connection.call(&["CONFIG", "GET", name])?;
             match reply.error() {
@@ -61,7 +61,7 @@ impl Persistence {
             }
         };
         let Some(save) = directive("save")? else { return Ok(None) };
-        Ok(directive("appendonly")?.map(|appendonly| Persistence { save, appendonly }))
+        Ok(directive("appendonly")?.map(|appendonly| PersistenceConfig { save, appendonly }))
     }
 }
 

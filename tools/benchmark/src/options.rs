@@ -116,7 +116,7 @@ impl Default for Options {
 }
 
 pub(crate) fn parse(args: Vec<OsString>) -> Result<CliAction, Error> {
-    let mut args = Arguments { rest: args.into_iter(), option: String::new() };
+    let mut args = ArgCursor { rest: args.into_iter(), option: String::new() };
     let mut options = Options::default();
     let mut server = ServerOptions::default();
     let mut has_count = false;
@@ -151,7 +151,7 @@ impl Options {
     }
 
     /// Parses the current option, consuming its value if it has one. Returns false if the option is unknown.
-    fn take(&mut self, args: &mut Arguments) -> Result<bool, Error> {
+    fn take(&mut self, args: &mut ArgCursor) -> Result<bool, Error> {
         match args.option.as_str() {
             "-3" => self.resp3 = true,
             "--enable-tracking" => self.tracking = true,
@@ -204,7 +204,7 @@ struct ServerOptions {
 
 impl ServerOptions {
     /// Like [`Options::take`].
-    fn take(&mut self, args: &mut Arguments) -> Result<bool, Error> {
+    fn take(&mut self, args: &mut ArgCursor) -> Result<bool, Error> {
         match args.option.as_str() {
             "-h" => self.access.host = Some(args.text()?),
             "-p" => self.access.port = Some(args.number()?.try_into().map_err(|_| UriError::Port)?),
@@ -246,12 +246,12 @@ impl ServerOptions {
 }
 
 /// A cursor over the command line, with methods that parse the current option's value.
-struct Arguments {
+struct ArgCursor {
     rest: std::vec::IntoIter<OsString>,
     option: String,
 }
 
-impl Arguments {
+impl ArgCursor {
     fn value(&mut self) -> Result<OsString, Error> {
         self.rest.next().ok_or_else(|| Error::InvalidOption(self.option.clone()))
     }

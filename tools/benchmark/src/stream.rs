@@ -9,7 +9,7 @@ use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
-use transport::{Received, TlsSession};
+use transport::{ReadOutcome, TlsSession};
 
 /// The idle time before the kernel sends TCP keepalive probes.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
@@ -72,10 +72,10 @@ impl Stream {
     }
 
     /// Reads the available data. Returns `None` if the read would block.
-    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
+    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<Option<ReadOutcome>> {
         unless_blocked(match &mut self.tls {
             Some(session) => session.read(&mut self.socket, buffer),
-            None => self.socket.read(buffer).map(|bytes| Received { bytes, more: bytes == buffer.len() }),
+            None => self.socket.read(buffer).map(|bytes| ReadOutcome { bytes, more: bytes == buffer.len() }),
         })
     }
 

@@ -7,7 +7,7 @@ use crate::clock;
 use crate::connection::{BatchResult, Connection, ReadyReason};
 use crate::error::Error;
 use crate::latency::Latencies;
-use crate::load::{Batch, Load};
+use crate::load::{Batch, Workload};
 use crate::node::Node;
 use crate::output;
 use crate::topology::{Master, Masters, Topology};
@@ -38,7 +38,7 @@ pub(crate) struct ClientShare {
 }
 
 pub(crate) struct Worker<'a> {
-    load: &'a Load,
+    load: &'a Workload,
     topology: &'a Topology,
     /// The masters as of the start of this loop iteration.
     masters: Masters,
@@ -66,7 +66,7 @@ pub(crate) struct Worker<'a> {
 
 impl<'a> Worker<'a> {
     pub(crate) fn new(
-        load: &'a Load,
+        load: &'a Workload,
         topology: &'a Topology,
         share: ClientShare,
     ) -> Result<Worker<'a>, Error> {

@@ -5,7 +5,7 @@
 use crate::clock;
 use crate::error::Error;
 use crate::latency::Latencies;
-use crate::load::Load;
+use crate::load::Workload;
 use crate::report::{Measurement, Sample};
 use crate::topology::Topology;
 use crate::worker::{ClientShare, Worker};
@@ -26,7 +26,7 @@ enum Message {
 }
 
 pub(crate) struct Workers {
-    load: Arc<Load>,
+    load: Arc<Workload>,
     topology: Arc<Topology>,
     messages: Receiver<Result<Message, Error>>,
     /// One channel per worker, used to tell it to start sending requests.
@@ -37,7 +37,7 @@ pub(crate) struct Workers {
 
 impl Workers {
     /// Spawns the worker threads, which open their connections and then wait for the start signal.
-    pub(crate) fn spawn(load: Load, topology: Arc<Topology>) -> Result<Workers, Error> {
+    pub(crate) fn spawn(load: Workload, topology: Arc<Topology>) -> Result<Workers, Error> {
         let (load, (sender, messages), mut starts) = (Arc::new(load), mpsc::channel(), Vec::new());
         let count = load.options.threads.clamp(1, load.options.clients);
         for first in 0..count {
@@ -178,7 +178,7 @@ mod tests {
             Options { clients: 1, requests: 1, stall_limit: Duration::ZERO, ..Options::default() };
         options.auth.socket.timeouts.io = Some(ping_timeout);
         let node = Node { endpoint, ip: Some(Ipv4Addr::LOCALHOST.into()), persistence: None };
-        let load = Load::new(Arc::new(options), b"BLPOP list 0\r\n".to_vec(), 0)?;
+        let load = Workload::new(Arc::new(options), b"BLPOP list 0\r\n".to_vec(), 0)?;
         Workers::spawn(load, Arc::new(Topology::standalone(node)))?.measure(|_, _| Ok(()))
     }
 

@@ -14,7 +14,7 @@ pub(crate) use help::{check_hints, print_overview};
 
 /// Information and callbacks supplied by the binary that embeds the CLI.
 #[derive(Clone, Copy)]
-pub struct Builtin {
+pub struct EmbedderConfig {
     pub redis_version: &'static str,
     /// Returns a built-in COMMAND DOCS reply, used if the server does not provide one.
     pub command_docs: fn() -> Vec<u8>,
@@ -24,7 +24,7 @@ pub struct Builtin {
     pub wants_internal_addresses: bool,
 }
 
-impl Builtin {
+impl EmbedderConfig {
     pub(crate) fn version(&self) -> String {
         format!("redis-cli {} (balas:{})", self.redis_version, env!("CARGO_PKG_VERSION"))
     }
@@ -49,7 +49,7 @@ struct Command {
 impl Docs {
     /// Loads the documentation from the server if possible, or else the built-in copy. Closes the connection on an IO
     /// error.
-    pub(crate) fn load(link: &mut Link, builtin: Builtin) -> Docs {
+    pub(crate) fn load(link: &mut Link, builtin: EmbedderConfig) -> Docs {
         let can_ask = link.state.transaction.is_none() && !link.state.is_subscribed();
         let reply =
             link.connection().ok().filter(|_| can_ask).map(|server| server.call(&["COMMAND", "DOCS"]));

@@ -28,6 +28,6 @@ mod session;
 mod interactive;
 mod run;
 
-pub use docs::Builtin;
+pub use docs::EmbedderConfig;
 pub use options::USAGE;
 pub use run::run;

@@ -1,6 +1,6 @@
 //! Starts the mode that the command line asks for, and turns its result into an exit code.
 
-use crate::docs::{self, Builtin};
+use crate::docs::{self, EmbedderConfig};
 use crate::error::{Error, Result};
 use crate::interactive::{ExitReason, Repl, ask_password};
 use crate::link::{self, Link};
@@ -26,7 +26,7 @@ quit      leaves the debugger
 ";
 
 /// Runs the client. `args` excludes the program name.
-pub fn run(args: Vec<OsString>, builtin: Builtin) -> ExitCode {
+pub fn run(args: Vec<OsString>, builtin: EmbedderConfig) -> ExitCode {
     let parsed = options::parse(args);
     let mut console = Console::new(matches!(&parsed, Ok(CliAction::Run(options)) if options.is_raw));
     let success = |()| ExitCode::SUCCESS;
@@ -53,7 +53,7 @@ pub fn run(args: Vec<OsString>, builtin: Builtin) -> ExitCode {
     }
 }
 
-fn start(console: &mut Console, mut options: Options, builtin: Builtin) -> Result<ExitCode> {
+fn start(console: &mut Console, mut options: Options, builtin: EmbedderConfig) -> Result<ExitCode> {
     for warning in &options.warnings {
         console.warn(warning);
     }
@@ -89,7 +89,7 @@ fn cluster_request(command: ClusterCommand, mut options: Options) -> Result<Requ
     })
 }
 
-fn run_mode(console: &mut Console, options: &Options, builtin: Builtin) -> Result {
+fn run_mode(console: &mut Console, options: &Options, builtin: EmbedderConfig) -> Result {
     let mut link = Link::new(&options.server)?;
     if builtin.wants_internal_addresses {
         link.use_internal_addresses();
@@ -190,7 +190,7 @@ fn run_script(session: &mut Session<'_>, options: &Options, path: &Path) -> Resu
 
 /// Builds an EVAL command for the script at `path`. `words` holds the keys and then the arguments, separated by a lone
 /// comma.
-fn eval_command(path: &Path, words: &[Vec<u8>], builtin: Builtin) -> Result<Vec<Vec<u8>>> {
+fn eval_command(path: &Path, words: &[Vec<u8>], builtin: EmbedderConfig) -> Result<Vec<Vec<u8>>> {
     let script =
         (builtin.read_script)(path).map_err(Error::local(format!("Can't open file '{}'", path.display())))?;
     let mut parts = words.splitn(2, |word| word == b",");

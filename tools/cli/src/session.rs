@@ -4,7 +4,7 @@ mod tracking;
 mod streams;
 mod debugger;
 
-use crate::docs::{self, Builtin, Docs};
+use crate::docs::{self, EmbedderConfig, Docs};
 use crate::error::{Error, Result};
 use crate::interrupt::Interrupt;
 use crate::link::Link;
@@ -13,7 +13,7 @@ use crate::options::Options;
 use crate::output::{Console, Style};
 use crate::words::{is_any, starts_with};
 use client::{ClientError, Endpoint, Redirect};
-use debugger::Debugger;
+use debugger::DebuggerState;
 use protocol::Value;
 use std::rc::Rc;
 use std::time::Duration;
@@ -36,10 +36,10 @@ pub(crate) struct Session<'a> {
     pub console: &'a mut Console,
     pub link: Link,
     options: &'a Options,
-    pub builtin: Builtin,
+    pub builtin: EmbedderConfig,
     style: Style,
     docs: Option<Rc<Docs>>,
-    debugger: Debugger,
+    debugger: DebuggerState,
     /// The Ctrl-C handler. Set only in interactive mode, which includes reading commands from a pipe.
     interrupt: Option<Rc<Interrupt>>,
 }
@@ -49,7 +49,7 @@ impl<'a> Session<'a> {
         console: &'a mut Console,
         link: Link,
         options: &'a Options,
-        builtin: Builtin,
+        builtin: EmbedderConfig,
     ) -> Session<'a> {
         let style = options.style.clone();
         Session {
@@ -59,7 +59,7 @@ impl<'a> Session<'a> {
             builtin,
             style,
             docs: None,
-            debugger: Debugger::Off,
+            debugger: DebuggerState::Off,
             interrupt: None,
         }
     }
@@ -76,7 +76,7 @@ impl<'a> Session<'a> {
     }
 
     pub(crate) fn connect(&mut self) -> Result {
-        self.debugger = Debugger::Off;
+        self.debugger = DebuggerState::Off;
         self.link.connect(self.console)
     }
 
@@ -101,7 +101,7 @@ impl<'a> Session<'a> {
         let result = self.repeat(command, repeat);
         if result.as_ref().is_err_and(|error| !matches!(error, Error::Password(_))) {
             self.link.close();
-            self.debugger = Debugger::Off;
+            self.debugger = DebuggerState::Off;
         }
         result
     }

@@ -15,11 +15,11 @@ use client::{Address, printable};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeSet;
 use std::fmt;
-use survey::{Error, aftermath, prompt};
+use survey::{Error, interrupt_message, prompt};
 
 /// A set of keys.
 #[derive(Clone, Debug)]
-pub struct Keys {
+pub struct KeySelection {
     /// The database index, or `None` for all databases.
     pub db: Option<u64>,
     pub slots: BTreeSet<u16>,
@@ -27,16 +27,16 @@ pub struct Keys {
     pub pattern: Option<Vec<u8>>,
 }
 
-impl Keys {
-    pub fn all() -> Keys {
-        Keys::of_slots(0..SLOT_COUNT as u16)
+impl KeySelection {
+    pub fn all() -> KeySelection {
+        KeySelection::of_slots(0..SLOT_COUNT as u16)
     }
 
-    pub fn of_slots(slots: impl IntoIterator<Item = u16>) -> Keys {
-        Keys { db: None, slots: slots.into_iter().collect(), pattern: None }
+    pub fn of_slots(slots: impl IntoIterator<Item = u16>) -> KeySelection {
+        KeySelection { db: None, slots: slots.into_iter().collect(), pattern: None }
     }
 
-    fn includes(&self, other: &Keys) -> bool {
+    fn includes(&self, other: &KeySelection) -> bool {
         (self.db.is_none() || self.db == other.db)
             && (self.pattern.is_none() || self.pattern == other.pattern)
             && self.slots.is_superset(&other.slots)
@@ -46,9 +46,9 @@ impl Keys {
 /// What a command can destroy.
 #[derive(Clone, Debug)]
 pub enum AffectedData {
-    Keys(Keys),
+    Keys(KeySelection),
     /// A master's most recent writes, which the node replacing it has not received.
-    LastWrites(Keys),
+    LastWrites(KeySelection),
     /// A replica's dataset, whose keys also exist on a master.
     Copy,
     /// Extra copies of keys that also exist on the slot's owner. Clients see only the owner's copy.
@@ -88,7 +88,7 @@ impl AffectedData {
 
 /// How data is destroyed. Permission to delete implies permission to overwrite.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Effect {
+pub enum LossKind {
     Overwrite,
     Delete,
 }
@@ -97,7 +97,7 @@ pub enum Effect {
 #[derive(Clone, Debug)]
 pub struct Loss {
     pub node: Address,
-    pub effect: Effect,
+    pub effect: LossKind,
     pub data: AffectedData,
     /// An upper bound on the number of affected keys, if known.
     pub keys: Option<u64>,
@@ -105,7 +105,7 @@ pub struct Loss {
 
 impl Loss {
     pub fn deletion(node: &Address, data: AffectedData, keys: Option<u64>) -> Loss {
-        Loss { node: node.clone(), effect: Effect::Delete, data, keys }
+        Loss { node: node.clone(), effect: LossKind::Delete, data, keys }
     }
 }
 
@@ -114,8 +114,8 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = match (&self.data, self.effect) {
             (AffectedData::LastWrites(_), _) => "May lose unreplicated writes",
-            (_, Effect::Delete) => "Deletes",
-            (_, Effect::Overwrite) => "Overwrites",
+            (_, LossKind::Delete) => "Deletes",
+            (_, LossKind::Overwrite) => "Overwrites",
         };
         write!(f, "{verb} on {}: ", self.node)?;
         match &self.data {
@@ -133,7 +133,7 @@ impl fmt::Display for Loss {
     }
 }
 
-impl fmt::Display for Keys {
+impl fmt::Display for KeySelection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.db {
             Some(db) => write!(f, "keys in database {db}")?,
@@ -150,14 +150,14 @@ impl fmt::Display for Keys {
 /// The data losses that a command may cause, given its source data and options. The default allows none.
 #[derive(Default)]
 pub struct LossPermit {
-    pub allowed: Vec<(Effect, AffectedData)>,
+    pub allowed: Vec<(LossKind, AffectedData)>,
     /// The hint to show when a plan exceeds this permit, such as a suggestion to pass `--replace`.
     pub advice: &'static str,
 }
 
 impl LossPermit {
     pub fn to_delete(data: impl IntoIterator<Item = AffectedData>) -> LossPermit {
-        LossPermit { allowed: data.into_iter().map(|data| (Effect::Delete, data)).collect(), advice: "" }
+        LossPermit { allowed: data.into_iter().map(|data| (LossKind::Delete, data)).collect(), advice: "" }
     }
 
     /// Allows exactly these losses.
@@ -283,7 +283,7 @@ impl Plan {
         if !consent.yes && question.is_some_and(|question| !prompt::confirm(question)) {
             return Err(Error::Declined);
         }
-        aftermath::begin();
+        interrupt_message::begin();
         Ok(Approval { losses: self.losses })
     }
 }
@@ -315,30 +315,30 @@ impl Approval {
 mod tests {
     use super::*;
 
-    fn loss(effect: Effect, keys: Keys) -> Loss {
+    fn loss(effect: LossKind, keys: KeySelection) -> Loss {
         Loss { node: Address::new("a", 1), effect, data: AffectedData::Keys(keys), keys: Some(7) }
     }
 
-    fn some_keys() -> Keys {
-        Keys { db: Some(1), pattern: Some(b"a*".to_vec()), ..Keys::of_slots([1, 2, 9]) }
+    fn some_keys() -> KeySelection {
+        KeySelection { db: Some(1), pattern: Some(b"a*".to_vec()), ..KeySelection::of_slots([1, 2, 9]) }
     }
 
     #[test]
     fn a_loss_must_stay_within_the_permit() {
         let permit =
-            LossPermit { allowed: vec![(Effect::Overwrite, AffectedData::Keys(some_keys()))], advice: "" };
+            LossPermit { allowed: vec![(LossKind::Overwrite, AffectedData::Keys(some_keys()))], advice: "" };
         let allows = |effect, keys| permit.check(&[loss(effect, keys)]).is_ok();
-        assert!(allows(Effect::Overwrite, Keys { slots: [2].into(), ..some_keys() }));
-        assert!(!allows(Effect::Delete, some_keys()));
-        assert!(!allows(Effect::Overwrite, Keys { slots: [2, 3].into(), ..some_keys() }));
-        assert!(!allows(Effect::Overwrite, Keys { db: None, ..some_keys() }));
-        assert!(!allows(Effect::Overwrite, Keys { pattern: None, ..some_keys() }));
+        assert!(allows(LossKind::Overwrite, KeySelection { slots: [2].into(), ..some_keys() }));
+        assert!(!allows(LossKind::Delete, some_keys()));
+        assert!(!allows(LossKind::Overwrite, KeySelection { slots: [2, 3].into(), ..some_keys() }));
+        assert!(!allows(LossKind::Overwrite, KeySelection { db: None, ..some_keys() }));
+        assert!(!allows(LossKind::Overwrite, KeySelection { pattern: None, ..some_keys() }));
     }
 
     #[test]
     fn a_loss_names_its_keys() {
         assert_eq!(
-            loss(Effect::Delete, some_keys()).to_string(),
+            loss(LossKind::Delete, some_keys()).to_string(),
             "Deletes on a:1: keys in database 1, in slots 1-2 9, matching 'a*' (up to 7)"
         );
     }

@@ -10,14 +10,14 @@ const HEADING: &str = "Connection";
 
 /// The first node of a command for a cluster.
 #[derive(Args)]
-pub struct Seed {
+pub struct SeedArgs {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,
     #[command(flatten)]
     pub place: SeedLocation,
     #[command(flatten)]
-    pub login: Login,
+    pub login: LoginArgs,
 }
 
 #[derive(Args)]
@@ -143,13 +143,13 @@ pub fn member_address(text: &str) -> Result<Address, String> {
 }
 
 #[derive(Args)]
-pub struct Password {
+pub struct PasswordArgs {
     /// The nodes' password [default: REDISCLI_AUTH]
     #[arg(short = 'a', long = "pass", value_name = "PASSWORD", help_heading = HEADING)]
     given: Option<String>,
 }
 
-impl Password {
+impl PasswordArgs {
     pub fn given(&self) -> Option<&str> {
         self.given.as_deref()
     }
@@ -165,9 +165,9 @@ impl Password {
 }
 
 #[derive(Args)]
-pub struct Login {
+pub struct LoginArgs {
     #[command(flatten)]
-    password: Password,
+    password: PasswordArgs,
     /// The ACL user for the nodes [default: BALASCLI_USER, or default]
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     user: Option<String>,
@@ -184,7 +184,7 @@ pub struct Login {
     tls: TlsArgs,
 }
 
-impl Login {
+impl LoginArgs {
     pub fn auth(&self) -> Result<Auth, Error> {
         let defaults = self.defaults.clone();
         self.auth_of(ConnectionSettings {
@@ -248,7 +248,7 @@ impl Login {
 
 /// How to connect to Sentinels, and to the servers that they monitor.
 #[derive(Args)]
-pub struct SentinelLogin {
+pub struct SentinelLoginArgs {
     /// The Sentinels' password [default: BALASCLI_SENTINEL_AUTH, or the nodes' password]
     #[arg(long, value_name = "PASSWORD", help_heading = "Connection")]
     sentinel_pass: Option<String>,
@@ -257,15 +257,15 @@ pub struct SentinelLogin {
     sentinel_user: Option<String>,
     // This field must come last, or later options would be listed under its TLS help heading.
     #[command(flatten)]
-    pub servers: Login,
+    pub servers: LoginArgs,
 }
 
-impl SentinelLogin {
+impl SentinelLoginArgs {
     pub fn load(&self) -> Result<Logins, Error> {
         Ok(self.with_servers(self.servers.auth()?))
     }
 
-    /// Like [`SentinelLogin::load`], but for one deployment in a command that connects to two. The deployment's `own`
+    /// Like [`SentinelLoginArgs::load`], but for one deployment in a command that connects to two. The deployment's `own`
     /// settings override the shared options.
     pub fn load_for(&self, own: ConnectionSettings, other_has_tls: bool) -> Result<Logins, Error> {
         Ok(self.with_servers(self.servers.auth_for(own, other_has_tls)?))

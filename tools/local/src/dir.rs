@@ -34,7 +34,7 @@ const RECORD_FILE: &str = "created-with";
 
 /// The kind of deployment that `up` created in a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Deployment {
+pub enum DeploymentKind {
     /// A cluster, or the single server of `cluster up --standalone`.
     Cluster,
     /// A master with replicas and Sentinels.
@@ -66,16 +66,16 @@ impl MessagePhrases {
     }
 }
 
-impl Deployment {
+impl DeploymentKind {
     #[rustfmt::skip]
     pub fn words(self) -> MessagePhrases {
         match self {
-            Deployment::Cluster => MessagePhrases {
+            DeploymentKind::Cluster => MessagePhrases {
                 tool: "cluster", noun: "cluster", node: "node", nodes: "nodes", no_node: "No node in",
                 subject: "the cluster", object: "this cluster", pronoun: "it", it_keeps: "It keeps",
                 content: "a cluster", has_its: "has its",
             },
-            Deployment::Sentinel => MessagePhrases {
+            DeploymentKind::Sentinel => MessagePhrases {
                 tool: "sentinel", noun: "deployment", node: "node", nodes: "servers and Sentinels", no_node: "Nothing in",
                 subject: "they", object: "them", pronoun: "them", it_keeps: "They keep",
                 content: "servers", has_its: "have their",
@@ -219,7 +219,7 @@ pub struct DeploymentDir {
 impl DeploymentDir {
     /// Returns the deployment in `path`, or `None` if there are no node directories. Fails if the deployment is not of
     /// the `wanted` kind.
-    pub fn find(path: &Path, wanted: Deployment) -> Result<Option<DeploymentDir>, Error> {
+    pub fn find(path: &Path, wanted: DeploymentKind) -> Result<Option<DeploymentDir>, Error> {
         let path = match path.canonicalize() {
             Ok(path) => path,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -246,11 +246,11 @@ impl DeploymentDir {
         Ok(Some(dir))
     }
 
-    pub fn deployment(&self) -> Deployment {
+    pub fn deployment(&self) -> DeploymentKind {
         if self.with_role(Role::Sentinel).next().is_some() {
-            Deployment::Sentinel
+            DeploymentKind::Sentinel
         } else {
-            Deployment::Cluster
+            DeploymentKind::Cluster
         }
     }
 
@@ -278,7 +278,7 @@ impl DeploymentDir {
     }
 
     /// Like [`DeploymentDir::find`], but a directory without nodes is an error.
-    pub fn open(path: &Path, wanted: Deployment) -> Result<DeploymentDir, Error> {
+    pub fn open(path: &Path, wanted: DeploymentKind) -> Result<DeploymentDir, Error> {
         DeploymentDir::find(path, wanted)?.ok_or_else(|| {
             let MessagePhrases { noun, tool, .. } = wanted.words();
             Error::Usage(format!("{} holds no {noun} created by 'balas {tool} up'", path.display()))
@@ -446,11 +446,11 @@ impl DeploymentDir {
 }
 
 /// Returns the node whose directory is `path`, or `None` if this is not the directory of a node.
-fn node_in(path: PathBuf, deployment: Deployment) -> Option<NodeDir> {
+fn node_in(path: PathBuf, deployment: DeploymentKind) -> Option<NodeDir> {
     let port = path.file_name()?.to_str()?.parse().ok()?;
     let server = match deployment {
-        Deployment::Cluster => Role::ClusterNode,
-        Deployment::Sentinel => Role::Server,
+        DeploymentKind::Cluster => Role::ClusterNode,
+        DeploymentKind::Sentinel => Role::Server,
     };
     let role = [server, Role::Sentinel].into_iter().find(|role| path.join(role.conf_name()).is_file())?;
     Some(NodeDir { role, port, path })

@@ -1,8 +1,8 @@
 //! A configuration as a list of directives. It is parsed by the server's own reader, so included files are expanded.
 
-use config::reader::{DirectiveError, Location, Origin, Reader};
-use config::text_file::Pitfall;
-use config::{PARAMS, Values, bytes_of, quoted, row_of, text_of};
+use config::reader::{DirectiveError, Location, Origin, DirectiveVisitor};
+use config::text_file::SyntaxMistake;
+use config::{PARAMS, ParamValues, bytes_of, quoted, row_of, text_of};
 use std::path::Path;
 use survey::Error;
 
@@ -27,7 +27,7 @@ impl Default for Directives {
     }
 }
 
-impl Reader for Directives {
+impl DirectiveVisitor for Directives {
     fn dir(&self) -> &str {
         &self.dir
     }
@@ -79,7 +79,7 @@ impl Directives {
         for (option, line) in options {
             directives.read_lines(&bytes_of(line), option, Origin::Arguments).map_err(explain)?;
         }
-        let mut values = Values::default();
+        let mut values = ParamValues::default();
         // Skip validating the `dir` directive: each node gets its own directory, so the configured one need not exist.
         for Directive { name, args, source } in directives.list.iter().filter(|line| line.name != "dir") {
             if let (Some(row), Some((place, _))) = (row_of(name), source)
@@ -166,7 +166,7 @@ pub(crate) fn describe(place: &Location) -> String {
 
 /// Converts a config error. The offending line is omitted, because it may contain a password.
 fn explain(DirectiveError { place, reason }: DirectiveError) -> Error {
-    let pitfall = if let Location::Line { line, .. } = &place { Pitfall::of(line) } else { None };
+    let pitfall = if let Location::Line { line, .. } = &place { SyntaxMistake::of(line) } else { None };
     let hint = pitfall.map(|pitfall| format!(". {pitfall}")).unwrap_or_default();
     Error::Usage(format!("{}: {reason}{hint}", describe(&place)))
 }

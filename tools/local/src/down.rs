@@ -1,9 +1,9 @@
 //! `down`: stops the nodes of a local deployment, even if its directory has been deleted.
 
-use crate::dir::{Deployment, DeploymentDir, OUTPUT_FILE, Role};
+use crate::dir::{DeploymentKind, DeploymentDir, OUTPUT_FILE, Role};
 use crate::process;
 use client::{Address, Client, Info};
-use common::approval::{AffectedData, ConfirmOptions, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, ConfirmOptions, KeySelection, Loss, LossPermit, Plan};
 use common::print_line;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -18,7 +18,7 @@ const KILL_TIMEOUT_MS: u64 = 10_000;
 /// nodes' files.
 pub fn run(
     dir: &Path,
-    deployment: Deployment,
+    deployment: DeploymentKind,
     removes: bool,
     consent: ConfirmOptions,
     interrupt: &Interrupt,
@@ -33,7 +33,7 @@ pub fn run(
     let words = found.as_ref().map_or(deployment.words(), DeploymentDir::words);
     let nodes = found.as_ref().map_or(&[][..], |found| &found.nodes);
     let mut plan = found.as_ref().map(plan_stop).unwrap_or_default();
-    let loss = |port| Loss::deletion(&Address::local(port), AffectedData::Keys(Keys::all()), None);
+    let loss = |port| Loss::deletion(&Address::local(port), AffectedData::Keys(KeySelection::all()), None);
     if removes {
         plan.steps.extend(nodes.iter().map(|node| format!("Remove {}.", node.path.display())));
         plan.losses =
@@ -43,9 +43,9 @@ pub fn run(
         plan.steps.push(format!("Kill {}, whose directory was deleted.", Address::local(port)));
         plan.losses.push(loss(port));
     }
-    let permit = LossPermit::to_delete([AffectedData::Keys(Keys::all())]);
+    let permit = LossPermit::to_delete([AffectedData::Keys(KeySelection::all())]);
     let approval = if removes && plan.losses.len() > 1 {
-        let summary = format!("Deletes on {} nodes: {}", plan.losses.len(), Keys::all());
+        let summary = format!("Deletes on {} nodes: {}", plan.losses.len(), KeySelection::all());
         plan.approve_with_summary(&summary, &permit, consent)?
     } else {
         plan.approve_briefly(&permit, consent)?
@@ -65,7 +65,7 @@ pub fn run(
 }
 
 /// Returns a `Loss` covering `keys` if the node is a master that would shut down without persisting its data.
-pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
+pub fn loss_at_stop(client: &mut Client, keys: KeySelection) -> Option<Loss> {
     let info = client.info().ok().filter(|info| info.is_master() && info.keys() > 0)?;
     let mut setting =
         |name| Some(Info::from_pairs(&client.call(&["CONFIG", "GET", name]).ok()?).text(name).to_owned());
@@ -86,7 +86,7 @@ fn plan_stop(found: &DeploymentDir) -> Plan {
             && !node.directives().is("appendonly", "yes")
             && let Ok(mut client) = Client::connect(&node.address(), &auth)
         {
-            plan.losses.extend(loss_at_stop(&mut client, Keys::all()));
+            plan.losses.extend(loss_at_stop(&mut client, KeySelection::all()));
         }
     }
     plan

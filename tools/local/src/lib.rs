@@ -1,6 +1,6 @@
 //! Creates, starts and stops deployments on the local machine.
 //!
-//! Start at [`up::LocalDeployment`]. A [`blueprint::DeploymentTemplate`] turns the user's [`options::Options`] into config
+//! Start at [`up::LocalDeployment`]. A [`template::DeploymentTemplate`] turns the user's [`options::Options`] into config
 //! files, a `DeploymentDir` holds them on disk, and [`process`] runs the nodes.
 
 #![forbid(unsafe_code)]
@@ -12,6 +12,6 @@ pub mod process;
 pub mod ports;
 pub mod options;
 pub mod conf;
-pub mod blueprint;
+pub mod template;
 pub mod down;
 pub mod up;

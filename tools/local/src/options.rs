@@ -1,6 +1,6 @@
 //! The options for a local deployment, and the check that an existing deployment matches them.
 
-use crate::dir::{Deployment, DeploymentDir, MessagePhrases, Role};
+use crate::dir::{DeploymentKind, DeploymentDir, MessagePhrases, Role};
 use crate::directives::{Directive, Directives};
 use config::quoted;
 use std::net::IpAddr;
@@ -40,8 +40,8 @@ impl Topology {
         }
     }
 
-    pub fn deployment(self) -> Deployment {
-        if self == Topology::SentinelGroup { Deployment::Sentinel } else { Deployment::Cluster }
+    pub fn deployment(self) -> DeploymentKind {
+        if self == Topology::SentinelGroup { DeploymentKind::Sentinel } else { DeploymentKind::Cluster }
     }
 }
 

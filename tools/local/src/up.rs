@@ -3,7 +3,7 @@
 //! After an error, a new deployment is stopped and removed, except for its logs. The nodes of an existing one keep running,
 //! so that the user can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
 
-use crate::blueprint::DeploymentTemplate;
+use crate::template::DeploymentTemplate;
 use crate::certificates::Certificates;
 use crate::dir::{DeploymentDir, MessagePhrases, NodeDir, Role};
 use crate::down;

@@ -12,7 +12,7 @@
 
 use crate::cluster::{Cluster, Member};
 use crate::event::{Event, Observer};
-use crate::mover::{GOSSIP_TIMEOUT_MS, Move, SlotMover};
+use crate::slot_mover::{GOSSIP_TIMEOUT_MS, SlotMove, SlotMover};
 use crate::{keys, steady};
 use client::topology::{Node, SlotRange};
 use client::{Address, Info};
@@ -35,7 +35,7 @@ const MSETEX_WARNING: &str = "clients use MSETEX, which Valkey 9.1.0 does not fo
 /// Whether both nodes support atomic migration, it is safe to use, and our user is allowed to monitor it.
 pub(crate) fn is_available(
     cluster: &mut Cluster,
-    step: &Move,
+    step: &SlotMove,
     observer: Observer<'_>,
 ) -> Result<bool, Error> {
     for member in [step.source, step.target] {
@@ -69,7 +69,7 @@ fn loses_msetex(source: &mut Member) -> Result<bool, Error> {
 
 /// Whether this move could trigger a Valkey 9.1 bug: when several databases are in use, an atomic migration makes the
 /// Valkey node and its replicas lose writes, even to slots that are not moving.
-fn has_valkey_and_databases(cluster: &mut Cluster, step: &Move) -> Result<bool, Error> {
+fn has_valkey_and_databases(cluster: &mut Cluster, step: &SlotMove) -> Result<bool, Error> {
     let mut has_valkey = false;
     let mut has_databases = false;
     for member in cluster.pair(step.source, step.target) {
@@ -80,7 +80,7 @@ fn has_valkey_and_databases(cluster: &mut Cluster, step: &Move) -> Result<bool, 
     Ok(has_valkey && has_databases)
 }
 
-fn key_by_key(cluster: &Cluster, step: &Move, reason: &str) -> Event<'static> {
+fn key_by_key(cluster: &Cluster, step: &SlotMove, reason: &str) -> Event<'static> {
     let (from, to) = (&cluster.node(step.source).address, &cluster.node(step.target).address);
     Event::Notice(format!(
         "The slots of {from} move to {to} key by key, because they cannot move atomically: {reason}"
@@ -92,12 +92,12 @@ fn key_by_key(cluster: &Cluster, step: &Move, reason: &str) -> Event<'static> {
 /// waiting.
 pub(crate) fn run(
     cluster: &mut Cluster,
-    mut waiting: Vec<Move>,
+    mut waiting: Vec<SlotMove>,
     mover: &mut SlotMover<'_>,
-) -> Result<Vec<Move>, Error> {
+) -> Result<Vec<SlotMove>, Error> {
     let mut running: Vec<Migration> = Vec::new();
     let mut refused = Vec::new();
-    let mut errors = Errors::default();
+    let mut errors = MigrationErrors::default();
     loop {
         while errors.first.is_none()
             && mover.interrupt.count() == 0
@@ -137,7 +137,7 @@ pub(crate) fn run(
 
 /// Whether `step` can start now. A node must never be both a source and a target: a target bumps its config epoch, and
 /// would then use it to claim the slots that it is giving away.
-fn may_begin(step: &Move, running: &[Migration]) -> bool {
+fn may_begin(step: &SlotMove, running: &[Migration]) -> bool {
     let exports = |member| running.iter().filter(|other| other.step.source == member).count();
     let imports = |member| running.iter().filter(|other| other.step.target == member).count();
     imports(step.source) + exports(step.target) == 0
@@ -145,13 +145,13 @@ fn may_begin(step: &Move, running: &[Migration]) -> bool {
 }
 
 #[derive(Default)]
-struct Errors {
+struct MigrationErrors {
     first: Option<Error>,
     /// The nodes whose connections cannot be used any more.
     lost: Vec<Address>,
 }
 
-impl Errors {
+impl MigrationErrors {
     fn add(&mut self, error: Error) {
         if let Error::Node(failure) = &error
             && !error.is_reply()
@@ -176,7 +176,7 @@ struct AcceptedMigration {
 /// Starts a migration. The inner error is the reason why the slots must move key by key.
 fn begin(
     cluster: &mut Cluster,
-    step: &Move,
+    step: &SlotMove,
     mover: &SlotMover<'_>,
 ) -> Result<Result<AcceptedMigration, String>, Error> {
     mover.wait_until_mutually_known(cluster, step.source, step.target)?;
@@ -273,7 +273,7 @@ enum Outcome {
 }
 
 struct Migration {
-    step: Move,
+    step: SlotMove,
     accepted: AcceptedMigration,
     watch: Stopwatch,
     /// The number of keys already reported to the observer.
@@ -284,7 +284,7 @@ struct Migration {
 }
 
 impl Migration {
-    fn new(step: Move, accepted: AcceptedMigration) -> Migration {
+    fn new(step: SlotMove, accepted: AcceptedMigration) -> Migration {
         Migration {
             step,
             accepted,
@@ -301,7 +301,7 @@ impl Migration {
     fn poll_unless_lost(
         &mut self,
         cluster: &mut Cluster,
-        errors: &mut Errors,
+        errors: &mut MigrationErrors,
         mover: &mut SlotMover<'_>,
     ) -> Option<Outcome> {
         let [source, target] = cluster.pair(self.step.source, self.step.target);

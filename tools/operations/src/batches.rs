@@ -11,7 +11,7 @@
 use crate::cluster::{Cluster, Member};
 use crate::event::Event;
 use crate::keys::{self, KeyMover};
-use crate::mover::SlotMover;
+use crate::slot_mover::SlotMover;
 use crate::restarted;
 use client::topology::Direction;
 use survey::clock::{Stopwatch, pause};

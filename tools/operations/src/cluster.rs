@@ -4,7 +4,7 @@ use client::topology::{Node, View};
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::migration::Entry;
-use survey::{Error, InSync, InSyncStatus, ReplicationMode, Scope, Survey};
+use survey::{Error, SyncReplicationInfo, InSyncStatus, ReplicationMode, Scope, Survey};
 
 /// The number of commands that are sent before their replies are read.
 const PIPELINE_MAX: usize = 1024;
@@ -78,9 +78,9 @@ impl Member {
     }
 
     /// Returns the synchronous replication state. A node that does not report one is treated as asynchronous.
-    pub fn in_sync(&mut self) -> InSync {
+    pub fn in_sync(&mut self) -> SyncReplicationInfo {
         let reply = self.client.call(&["INFO", "replication"]);
-        reply.map(|reply| InSync::of(&Info::parse(&reply.text()))).unwrap_or_default()
+        reply.map(|reply| SyncReplicationInfo::of(&Info::parse(&reply.text()))).unwrap_or_default()
     }
 
     /// Whether the node or its shard uses synchronous replication.
@@ -119,7 +119,7 @@ impl Member {
         let Ok(reply) = self.client.call(&["INFO", "replication"]) else { return false };
         let info = Info::parse(&reply.text());
         let good = info.number("min_slaves_good_slaves").filter(|_| info.is_master());
-        InSync::of(&info).status == InSyncStatus::TooFew
+        SyncReplicationInfo::of(&info).status == InSyncStatus::TooFew
             || good.is_some_and(|good| good < self.replicas_to_write() as u64)
     }
 

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, Member};
 use crate::{replicas, steady};
 use client::Info;
 use survey::clock::{POLL_MS, wait_until_solved};
-use survey::{Error, InSync, InSyncStatus, Interrupt};
+use survey::{Error, SyncReplicationInfo, InSyncStatus, Interrupt};
 
 /// How long to wait for a manual failover, which nodes abandon after 5 seconds.
 const FAILOVER_MS: u64 = 6000;
@@ -64,15 +64,15 @@ fn ready(member: &mut Member, signature: &str) -> Result<Info, Error> {
 /// Describes a replica, if any, that is eligible for its master's in-sync set (the synchronous replicas) but has not
 /// joined it. `infos` holds each member's INFO; members with an empty entry are skipped.
 fn outsider(cluster: &Cluster, infos: &[Info]) -> Option<String> {
-    if !cluster.masters().into_iter().all(|master| InSync::is_supported(&infos[master])) {
+    if !cluster.masters().into_iter().all(|master| SyncReplicationInfo::is_supported(&infos[master])) {
         return None;
     }
     cluster.members.iter().zip(infos).find_map(|(Member { node, .. }, info)| {
         let master = cluster.find(node.master.as_ref()?)?;
-        let of_master = InSync::of(&infos[master]);
+        let of_master = SyncReplicationInfo::of(&infos[master]);
         let can_join =
-            of_master.status != InSyncStatus::Off && InSync::is_supported(info) && !node.is("nofailover");
-        let is_member = InSync::of(info).status == InSyncStatus::Member && of_master.set.contains(&node.id);
+            of_master.status != InSyncStatus::Off && SyncReplicationInfo::is_supported(info) && !node.is("nofailover");
+        let is_member = SyncReplicationInfo::of(info).status == InSyncStatus::Member && of_master.set.contains(&node.id);
         (can_join && !is_member).then(|| {
             format!("{} is outside the in-sync set of {}", node.address, cluster.node(master).address)
         })

@@ -3,9 +3,9 @@
 use crate::cluster::Cluster;
 use crate::event::Event;
 use crate::keys::{self, OnConflict};
-use crate::mover::{Move, SlotMover};
+use crate::slot_mover::{SlotMove, SlotMover};
 use crate::plan::transfers::Transfer;
-use crate::{atomic, functions, repairer, restarted, room, steady};
+use crate::{atomic, functions, repairer, restarted, target_memory, steady};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 use survey::clock::pause;
@@ -145,13 +145,13 @@ fn advance(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMove
     let mut moves = Vec::new();
     for ((source, target), mut slots) in pairs {
         slots.sort_unstable();
-        moves.push(Move { source, target, keys: keys::count(&mut cluster.members[source], &slots)?, slots });
+        moves.push(SlotMove { source, target, keys: keys::count(&mut cluster.members[source], &slots)?, slots });
     }
     move_all(mover, cluster, moves)
 }
 
 /// Moves slots atomically if both nodes support it, and key by key otherwise.
-fn move_all(mover: &mut SlotMover<'_>, cluster: &mut Cluster, moves: Vec<Move>) -> Result<(), Error> {
+fn move_all(mover: &mut SlotMover<'_>, cluster: &mut Cluster, moves: Vec<SlotMove>) -> Result<(), Error> {
     for step in &moves {
         restarted::require_complete_members(cluster, &[step.source, step.target])?;
         if cluster.members[step.target].lacks_replicas() {
@@ -169,10 +169,10 @@ fn move_all(mover: &mut SlotMover<'_>, cluster: &mut Cluster, moves: Vec<Move>) 
             by_key.push(step);
         }
     }
-    let keys = |moves: &[Move]| moves.iter().map(Move::key_count).fold(0, u64::saturating_add);
+    let keys = |moves: &[SlotMove]| moves.iter().map(SlotMove::key_count).fold(0, u64::saturating_add);
     if !at_once.is_empty() {
         (mover.observer)(Event::Begins { keys: keys(&at_once), later_keys: keys(&by_key) });
-        for round in room::in_rounds(cluster, &at_once, mover.interrupt)? {
+        for round in target_memory::in_rounds(cluster, &at_once, mover.interrupt)? {
             by_key.extend(atomic::run(cluster, round, mover)?);
         }
     }

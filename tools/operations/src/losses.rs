@@ -7,7 +7,7 @@
 use crate::cluster::{Cluster, Member};
 use crate::{functions, keys};
 use client::topology::{Direction, Node};
-use common::approval::{AffectedData, Effect, Keys, Loss};
+use common::approval::{AffectedData, LossKind, KeySelection, Loss};
 use std::collections::BTreeSet;
 use survey::{Error, InSyncStatus};
 
@@ -23,7 +23,7 @@ impl SlotsAtRisk {
     fn loss(self, cluster: &Cluster) -> Loss {
         Loss::deletion(
             &cluster.absent[self.absent].node.address,
-            AffectedData::Keys(Keys::of_slots(self.slots)),
+            AffectedData::Keys(KeySelection::of_slots(self.slots)),
             None,
         )
     }
@@ -142,7 +142,7 @@ pub fn of_dataset(cluster: &mut Cluster, member: usize) -> Result<Option<Loss>, 
         }
         Some(None) => cluster.uncovered().is_empty(),
     };
-    let data = if is_copy { AffectedData::Copy } else { AffectedData::Keys(Keys::all()) };
+    let data = if is_copy { AffectedData::Copy } else { AffectedData::Keys(KeySelection::all()) };
     Ok(Some(Loss::deletion(&node.address, data, Some(info.keys()))))
 }
 
@@ -167,8 +167,8 @@ pub fn of_libraries(node: &mut Member, source: &mut Member, as_replica: bool) ->
     };
     let loss = |(name, code): (Vec<u8>, Vec<u8>)| {
         let effect = match new.get(&name) {
-            Some(other) => (*other != code).then_some(Effect::Overwrite),
-            None => as_replica.then_some(Effect::Delete),
+            Some(other) => (*other != code).then_some(LossKind::Overwrite),
+            None => as_replica.then_some(LossKind::Delete),
         };
         Some(Loss {
             node: node.node.address.clone(),

@@ -3,8 +3,8 @@
 use crate::cluster::Cluster;
 use crate::keys::{self, KeyMover};
 use crate::losses;
-use crate::mover::SlotMover;
-use crate::plan::repair::{Repair, SlotHolder, State, repair};
+use crate::slot_mover::SlotMover;
+use crate::plan::repair::{Repair, SlotHolder, SlotState, repair};
 use crate::plan::transfers::spread;
 use crate::restarted;
 use client::topology::Direction;
@@ -18,13 +18,13 @@ pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<SlotHolde
         let counts = keys::count(&mut cluster.members[node], slots)?;
         let line = cluster.node(node);
         let states = line.open_slots.iter().map(|open| match open.direction {
-            Direction::Importing => (open.slot, State::Importing),
-            Direction::Migrating => (open.slot, State::Migrating { to: cluster.successor(&open.peer) }),
+            Direction::Importing => (open.slot, SlotState::Importing),
+            Direction::Migrating => (open.slot, SlotState::Migrating { to: cluster.successor(&open.peer) }),
         });
-        let states: BTreeMap<u16, State> = states.collect();
+        let states: BTreeMap<u16, SlotState> = states.collect();
         for ((&slot, keys), holders) in slots.iter().zip(counts).zip(&mut holders) {
             let state = states.get(&slot).copied().unwrap_or_default();
-            if line.owns(slot) || keys > 0 || state != State::Stable {
+            if line.owns(slot) || keys > 0 || state != SlotState::Stable {
                 holders.push(SlotHolder { node, claims: line.owns(slot), keys, state });
             }
         }

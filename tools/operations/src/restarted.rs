@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, view_of};
 use client::topology::{Node, View};
 use client::{Auth, Client, Info};
 use protocol::SLOT_COUNT;
-use survey::{Error, InSync, InSyncStatus};
+use survey::{Error, SyncReplicationInfo, InSyncStatus};
 
 /// Fails if any of `members` may be missing keys. If such a master gave away slots or received new keys, the missing
 /// keys would be lost for good.
@@ -25,7 +25,7 @@ pub fn require_complete_members(cluster: &mut Cluster, members: &[usize]) -> Res
 
 /// Fails if a master may lack keys.
 pub fn require_complete(master: &mut Client, info: &Info, auth: &Auth) -> Result<(), Error> {
-    let reason = match waiting(InSync::of(info)) {
+    let reason = match waiting(SyncReplicationInfo::of(info)) {
         None => awaited(master, info, auth)?.first().map(advice),
         reason => reason,
     };
@@ -33,7 +33,7 @@ pub fn require_complete(master: &mut Client, info: &Info, auth: &Auth) -> Result
 }
 
 /// Returns an explanation if a synchronous master is in the `Waiting` state, in which it serves no keys.
-pub fn waiting(in_sync: InSync) -> Option<String> {
+pub fn waiting(in_sync: SyncReplicationInfo) -> Option<String> {
     let reason = in_sync.warning.map(|warning| format!(": {warning}")).unwrap_or_default();
     (in_sync.status == InSyncStatus::Waiting).then(|| format!("serves no keys{reason}"))
 }

@@ -1,13 +1,13 @@
 //! Finds shards whose master is lost, and promotes a replica in each without the master's cooperation.
 
 use crate::cluster::{Cluster, Member};
-use crate::plan::recovery::{self, Candidate, InSyncSetView, Link};
+use crate::plan::recovery::{self, Candidate, InSyncSetView, MasterLinkState};
 use client::topology::Node;
 use client::{Info, Value};
 use common::approval::{Approval, Loss};
 use std::collections::HashMap;
 use survey::clock::{POLL_MS, wait_until_solved};
-use survey::{Error, InSync, InSyncStatus, Interrupt};
+use survey::{Error, SyncReplicationInfo, InSyncStatus, Interrupt};
 
 /// A replica that has heard from its master within this time is considered still connected.
 const HEARD_S: u64 = 2;
@@ -69,7 +69,7 @@ fn lost_masters(cluster: &Cluster) -> Vec<Node> {
 
 fn candidate(replica: &mut Member) -> Result<Candidate, Error> {
     let info = replica.client.info()?;
-    let InSync { status, set: ids, .. } = InSync::of(&info);
+    let SyncReplicationInfo { status, set: ids, .. } = SyncReplicationInfo::of(&info);
     let set = (status != InSyncStatus::Off)
         .then_some(InSyncSetView { is_member: status == InSyncStatus::Member, ids });
     Ok(Candidate::of(&replica.node, &info, set))
@@ -120,7 +120,7 @@ fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
         match member.client.info() {
             Err(error) => return Some(error.to_string()),
             Ok(info) if info.is_loading() => return Some(format!("{address} is loading its data")),
-            Ok(info) if matches!(Link::of(&info), Link::Silent { for_s } if for_s <= HEARD_S) => {
+            Ok(info) if matches!(MasterLinkState::of(&info), MasterLinkState::Silent { for_s } if for_s <= HEARD_S) => {
                 return Some(format!("{address} is still receiving data from {}", master.address));
             }
             Ok(_) => {}

@@ -2,15 +2,15 @@
 //!
 //! The 128-bit hashes of all elements are summed. Where order matters, an element's hash includes its position.
 
-use crate::replies::Dump;
+use crate::replies::DumpReply;
 use crate::summary::{Details, Kind, Summary};
 use json::{Number, View};
 use keyspace::listpack::Element;
-use keyspace::types::content::Content;
+use keyspace::types::content::ContentItem;
 use keyspace::types::hyperloglog;
 use keyspace::types::stream::{StreamId, StreamValue};
 use keyspace::{Object, Type};
-use persistence::rdb::{Part, Payload, RawEncoding, RawKey, RdbError, Value, ValueBody};
+use persistence::rdb::{ValuePart, DumpPayload, RawEncoding, RawKey, RdbError, Value, ValueBody};
 use std::io::Read;
 use std::ops::Range;
 use twox_hash::XxHash3_128;
@@ -54,7 +54,7 @@ impl TupleHasher {
 }
 
 #[derive(Default)]
-struct Digest {
+struct ValueHasher {
     tuple: TupleHasher,
     content: u128,
     elements: u64,
@@ -76,13 +76,13 @@ fn of_string(text: &[u8]) -> u128 {
     XxHash3_128::oneshot(text)
 }
 
-impl Digest {
-    fn add(&mut self, part: Part<'_>) {
+impl ValueHasher {
+    fn add(&mut self, part: ValuePart<'_>) {
         match part {
-            Part::Text(piece) => self.text.get_or_insert_default().write(piece),
-            Part::Elements(value) => self.add_elements(&value),
-            Part::StreamState(value) => self.add_state(&value),
-            Part::Whole(value) => {
+            ValuePart::Text(piece) => self.text.get_or_insert_default().write(piece),
+            ValuePart::Elements(value) => self.add_elements(&value),
+            ValuePart::StreamState(value) => self.add_state(&value),
+            ValuePart::Whole(value) => {
                 self.add_elements(&value);
                 self.add_state(&value);
             }
@@ -92,34 +92,34 @@ impl Digest {
     fn add_elements(&mut self, value: &Value) {
         match value {
             Value::Int(number) => {
-                self.add_item(Content::String(itoa::Buffer::new().format(*number).as_bytes()))
+                self.add_item(ContentItem::String(itoa::Buffer::new().format(*number).as_bytes()))
             }
-            Value::Str(text) => self.add_item(Content::String(text)),
+            Value::Str(text) => self.add_item(ContentItem::String(text)),
             Value::Object(object) => object.visit_content(|item| self.add_item(item)),
         }
     }
 
-    fn add_item(&mut self, item: Content<'_>) {
+    fn add_item(&mut self, item: ContentItem<'_>) {
         let tuple = &mut self.tuple;
         let (hash, expires_at_ms) = match item {
-            Content::String(text) => (of_string(text), None),
-            Content::Bytes(piece) => return self.text.get_or_insert_default().write(piece),
-            Content::ListElement(element) => (tuple.number(self.elements).element(element).finish(), None),
-            Content::Member { name, expires_at_ms } => (tuple.element(name).finish(), expires_at_ms),
+            ContentItem::String(text) => (of_string(text), None),
+            ContentItem::Bytes(piece) => return self.text.get_or_insert_default().write(piece),
+            ContentItem::ListElement(element) => (tuple.number(self.elements).element(element).finish(), None),
+            ContentItem::Member { name, expires_at_ms } => (tuple.element(name).finish(), expires_at_ms),
             // Adding 0.0 normalizes -0 to 0, as some sorted set encodings do.
-            Content::ScoredMember { name, score } => {
+            ContentItem::ScoredMember { name, score } => {
                 (tuple.element(name).number((score + 0.0).to_bits()).finish(), None)
             }
-            Content::Field(field) => {
+            ContentItem::Field(field) => {
                 (tuple.element(field.name).element(field.value).finish(), field.expires_at_ms)
             }
-            Content::StreamEntry(entry) => {
+            ContentItem::StreamEntry(entry) => {
                 for (name, value) in entry.fields() {
                     tuple.element(name).element(value);
                 }
                 (tuple.id(entry.id).finish(), None)
             }
-            Content::Json(document) => (of_json(document.root().view(), tuple), None),
+            ContentItem::Json(document) => (of_json(document.root().view(), tuple), None),
         };
         self.content = self.content.wrapping_add(hash);
         self.details.timed.extend(expires_at_ms.map(|at_ms| (hash, at_ms)));
@@ -135,7 +135,7 @@ impl Digest {
     /// Hashes a stream's metadata and consumer groups. Omits consumer timestamps, delivery times and idempotent
     /// producer (IDMP) records, which depend on each server's clock.
     fn add_stream_state(&mut self, stream: &StreamValue) {
-        let Digest { tuple, content, details: Details { groups, counters, bookkeeping, .. }, .. } = self;
+        let ValueHasher { tuple, content, details: Details { groups, counters, bookkeeping, .. }, .. } = self;
         let marks = stream.marks();
         tuple.id(marks.last_id).add_to(content);
         tuple.id(marks.max_deleted_id).number(marks.entries_added).add_to(counters);
@@ -211,17 +211,17 @@ fn of_json(root: View<'_>, tuple: &mut TupleHasher) -> u128 {
     sum
 }
 
-type Outcome = Result<Option<Summary>, RdbError>;
+type DigestResult = Result<Option<Summary>, RdbError>;
 
-fn of_small(form: RawEncoding, mut value: &[u8], supplement: &[u8], expire_at_ms: Option<i64>) -> Outcome {
+fn of_small(form: RawEncoding, mut value: &[u8], supplement: &[u8], expire_at_ms: Option<i64>) -> DigestResult {
     if let Some(text) = form.plain_string(value) {
         let kind = Kind::Known(Type::String);
         let details = Details::default();
         return Ok(Some(Summary { kind, content: of_string(text), expire_at_ms, details }));
     }
     let Some(known) = form.value_type() else { return of_large(form, &mut value, supplement, expire_at_ms) };
-    let mut digest = Digest::default();
-    form.decode(value, supplement)?.into_iter().for_each(|value| digest.add(Part::Whole(value)));
+    let mut digest = ValueHasher::default();
+    form.decode(value, supplement)?.into_iter().for_each(|value| digest.add(ValuePart::Whole(value)));
     Ok(digest.finish(known, expire_at_ms))
 }
 
@@ -230,9 +230,9 @@ fn of_large(
     value: &mut dyn Read,
     supplement: &[u8],
     expire_at_ms: Option<i64>,
-) -> Outcome {
+) -> DigestResult {
     if let Some(known) = form.value_type() {
-        let mut digest = Digest::default();
+        let mut digest = ValueHasher::default();
         form.read_parts(value, supplement, &mut |part| digest.add(part))?;
         return Ok(digest.finish(known, expire_at_ms));
     }
@@ -245,7 +245,7 @@ fn of_large(
     Ok(Some(Summary { kind: Kind::Opaque, content: hash.finish_128(), expire_at_ms, details }))
 }
 
-fn or_unreadable(outcome: Outcome) -> Option<Summary> {
+fn or_unreadable(outcome: DigestResult) -> Option<Summary> {
     outcome.unwrap_or_else(|error| {
         // Omit the offset, so that keys with the same problem share one message.
         let reason = match error {
@@ -259,34 +259,34 @@ fn or_unreadable(outcome: Outcome) -> Option<Summary> {
 }
 
 /// A callback that opens a reader for a byte range of an RDB file.
-pub(crate) type OpenSection<'s> = &'s dyn Fn(Range<u64>) -> Box<dyn Read + 's>;
+pub(crate) type OpenSectionFn<'s> = &'s dyn Fn(Range<u64>) -> Box<dyn Read + 's>;
 
 /// Summarizes a key from an RDB file. A large value is reread from the file through `sections`.
-pub(crate) fn of_saved(raw: &RawKey<'_>, sections: OpenSection<'_>) -> Option<Summary> {
+pub(crate) fn of_saved(raw: &RawKey<'_>, sections: OpenSectionFn<'_>) -> Option<Summary> {
     or_unreadable(match raw.body {
         ValueBody::Small(value) => of_small(raw.form, value, &raw.supplement, raw.expire_at_ms),
         _ => of_large(raw.form, &mut sections(raw.range.clone()), &raw.supplement, raw.expire_at_ms),
     })
 }
 
-pub(crate) fn of_dump(dump: Dump<'_>) -> Option<Summary> {
+pub(crate) fn of_dump(dump: DumpReply<'_>) -> Option<Summary> {
     or_unreadable(match dump {
-        Dump::Absent => Ok(None),
-        Dump::Unreadable(reason) => Ok(Some(Summary::unreadable(reason))),
-        Dump::Small { expire_at_ms, payload } => Payload::parse(payload)
-            .and_then(|Payload { form, value, supplement }| of_small(form, value, supplement, expire_at_ms)),
-        Dump::Large { expire_at_ms, payload, len } => {
+        DumpReply::Absent => Ok(None),
+        DumpReply::Unreadable(reason) => Ok(Some(Summary::unreadable(reason))),
+        DumpReply::Small { expire_at_ms, payload } => DumpPayload::parse(payload)
+            .and_then(|DumpPayload { form, value, supplement }| of_small(form, value, supplement, expire_at_ms)),
+        DumpReply::Large { expire_at_ms, payload, len } => {
             let mut summary = None;
             let mut take =
                 |form, value: &mut dyn Read| of_large(form, value, &[], expire_at_ms).map(|it| summary = it);
-            Payload::read(payload, len, &mut take).map(|()| summary)
+            DumpPayload::read(payload, len, &mut take).map(|()| summary)
         }
     })
 }
 
 /// Summarizes a decoded value. Returns `None` for an empty collection.
 pub(crate) fn of_object(object: &Object) -> Option<Summary> {
-    let mut digest = Digest::default();
+    let mut digest = ValueHasher::default();
     object.visit_content(|item| digest.add_item(item));
     if let Object::Stream(stream) = object {
         digest.add_stream_state(stream);

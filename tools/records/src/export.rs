@@ -2,11 +2,11 @@
 
 use crate::live::{KeyNames, KeyReader};
 use crate::read::CHECKPOINT_KEY;
-use crate::replies::Dump;
+use crate::replies::DumpReply;
 use crate::spill::{self, SpillBuffer};
 use client::{Address, printable};
 use persistence::Dialect;
-use persistence::rdb::{Payload, Writer};
+use persistence::rdb::{DumpPayload, Writer};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use std::io::{self, Read, Write};
@@ -16,7 +16,7 @@ use survey::Error;
 /// Number of keys read between progress reports.
 const BATCH_KEYS: usize = 2048;
 
-pub struct Export<'e> {
+pub struct RdbExporter<'e> {
     writer: Writer<&'e mut dyn Write>,
     /// The file's path, for error messages.
     path: &'e Path,
@@ -28,7 +28,7 @@ pub struct Export<'e> {
     pub has_checkpoint: bool,
 }
 
-impl<'e> Export<'e> {
+impl<'e> RdbExporter<'e> {
     pub fn begin(
         out: &'e mut dyn Write,
         path: &'e Path,
@@ -41,7 +41,7 @@ impl<'e> Export<'e> {
             libraries.iter().try_for_each(|code| writer.function(code)).map(|()| writer)
         };
         let writer = begin().map_err(|error| Error::file("write", path, error))?;
-        Ok(Export { writer, path, dialect, needed: Dialect::Redis70, keys: 0, has_checkpoint: false })
+        Ok(RdbExporter { writer, path, dialect, needed: Dialect::Redis70, keys: 0, has_checkpoint: false })
     }
 
     /// If a key could not be represented in the current dialect, returns the dialect to restart the export with.
@@ -93,17 +93,17 @@ impl<'e> Export<'e> {
             let key = names.get(at);
             let mut large = Vec::new();
             let (expire_at_ms, payload) = match dump {
-                Dump::Absent => return Ok(()),
-                Dump::Unreadable(reason) => return Err(unsaved(&node, key, reason)),
-                Dump::Small { expire_at_ms, payload } => (expire_at_ms, payload),
-                Dump::Large { expire_at_ms, payload, .. } => {
+                DumpReply::Absent => return Ok(()),
+                DumpReply::Unreadable(reason) => return Err(unsaved(&node, key, reason)),
+                DumpReply::Small { expire_at_ms, payload } => (expire_at_ms, payload),
+                DumpReply::Large { expire_at_ms, payload, .. } => {
                     // Ignore a read error here: `KeyReader::read` reports it after this callback returns.
                     let _ = Read::read_to_end(payload, &mut large);
                     (expire_at_ms, &large[..])
                 }
             };
             let payload =
-                Payload::parse(payload).and_then(|payload| payload.check_length().map(|()| payload));
+                DumpPayload::parse(payload).and_then(|payload| payload.check_length().map(|()| payload));
             let payload = payload.map_err(|error| unsaved(&node, key, error))?;
             self.require(payload.form.oldest_dialect()).map_err(|reason| unsaved(&node, key, reason))?;
             head.clear();

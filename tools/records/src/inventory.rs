@@ -1,7 +1,7 @@
 //! Collects a summary of every key on each side of a diff, and matches the two sides' keys by name.
 
 use crate::coverage::Shortfall;
-use crate::digest::{self, OpenSection};
+use crate::digest::{self, OpenSectionFn};
 use crate::live::{KeyNames, KeyReader};
 use crate::read::Key;
 use crate::recheck::KeyReading;
@@ -51,7 +51,7 @@ impl KeySummaries {
         &mut self,
         key: &Key<'_>,
         scope: &Scope,
-        sections: OpenSection<'_>,
+        sections: OpenSectionFn<'_>,
     ) -> Result<(), Error> {
         if scope.db.is_some_and(|db| db != key.db)
             || !scope.slots.contains(key.slot)

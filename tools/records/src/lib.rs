@@ -33,9 +33,9 @@ mod export;
 
 pub use batch::{Batch, PAYLOAD_AT, with_command};
 pub use coverage::Shortfall;
-pub use export::Export;
+pub use export::RdbExporter;
 pub use inventory::{KeySummaries, Mismatch, Scope, pair_keys, read_summaries};
-pub use live::{KeyReader, Position, is_before_redis_7};
+pub use live::{KeyReader, ReplicationSpan, is_before_redis_7};
 pub use pace::RateLimiter;
 pub use pieces::dialect_of;
 pub use read::{CHECKPOINT_KEY, DatabaseMap, Key, ReadError, ReadSummary, Record, Selection, read};

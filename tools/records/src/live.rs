@@ -8,7 +8,7 @@ use crate::monitor::{InfoMonitor, unix_ms};
 use crate::pace::RateLimiter;
 use crate::pieces::{PieceError, PieceReader};
 use crate::replies::{
-    Dump, ReplyHeader, checked_head, head, receive_dump, receive_time_ms, unexpected, with_bulk,
+    DumpReply, ReplyHeader, checked_head, head, receive_dump, receive_time_ms, unexpected, with_bulk,
 };
 use client::{Client, ClientError, Info};
 use keyspace::types::Limits;
@@ -69,11 +69,11 @@ impl KeyNames {
 }
 
 /// A callback that receives a key's index and its dump.
-pub(crate) type Visitor<'v> = &'v mut dyn FnMut(usize, Dump<'_>) -> Result<(), Error>;
+pub(crate) type Visitor<'v> = &'v mut dyn FnMut(usize, DumpReply<'_>) -> Result<(), Error>;
 
 /// A node's position in its replication stream at the time a batch of keys was read.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Position {
+pub struct ReplicationSpan {
     /// A hash of the replication ID. `None` if it is unknown, or the node is a replica without a link to its master.
     pub history: Option<u64>,
     pub is_replica: bool,
@@ -82,8 +82,8 @@ pub struct Position {
     pub last: u64,
 }
 
-impl Position {
-    fn between(before: &Info, after: &Info) -> Position {
+impl ReplicationSpan {
+    fn between(before: &Info, after: &Info) -> ReplicationSpan {
         // Detect a replica by its master link, because a proxy may omit the `role` field.
         let is_replica = after.link().is_some();
         let offset = |info: &Info| if is_replica { info.replica_offset() } else { info.offset() };
@@ -94,7 +94,7 @@ impl Position {
             && id == before.text("master_replid")
             && first.and(last).is_some()
             && (!is_replica || after.is_linked());
-        Position {
+        ReplicationSpan {
             history: is_known.then(|| twox_hash::XxHash3_64::oneshot(id.as_bytes())),
             is_replica,
             first: first.unwrap_or(0),
@@ -129,7 +129,7 @@ impl ExpiryMethod {
 }
 
 /// The keys to read next, as indexes into `KeyNames`.
-enum Step {
+enum ReadStep {
     Pipeline(Range<usize>),
     /// A key that may be too large for one DUMP.
     Oversized(usize),
@@ -320,8 +320,8 @@ impl KeyReader {
     pub(crate) fn read(&mut self, names: &KeyNames, visit: Visitor<'_>) -> Result<(), Error> {
         let sizes = self.sizes(names)?;
         let mut absent = Vec::new();
-        let mut visit = |at, dump: Dump<'_>| {
-            if matches!(dump, Dump::Absent) {
+        let mut visit = |at, dump: DumpReply<'_>| {
+            if matches!(dump, DumpReply::Absent) {
                 absent.push(at);
             }
             visit(at, dump)
@@ -329,8 +329,8 @@ impl KeyReader {
         let mut next = 0;
         while let Some(step) = self.next_step(names, &sizes, &mut next)? {
             match step {
-                Step::Pipeline(numbers) => self.read_pipeline(names, numbers, &mut visit)?,
-                Step::Oversized(at) => self.read_oversized(names, at, sizes[at], &mut visit)?,
+                ReadStep::Pipeline(numbers) => self.read_pipeline(names, numbers, &mut visit)?,
+                ReadStep::Oversized(at) => self.read_oversized(names, at, sizes[at], &mut visit)?,
             }
         }
         match &mut self.coverage {
@@ -344,7 +344,7 @@ impl KeyReader {
         &mut self,
         names: &KeyNames,
         visit: Visitor<'_>,
-    ) -> Result<Vec<Position>, Error> {
+    ) -> Result<Vec<ReplicationSpan>, Error> {
         let sizes = self.sizes(names)?;
         let mut positions = Vec::new();
         let mut next = 0;
@@ -352,19 +352,19 @@ impl KeyReader {
             self.client.connection().queue(&REPLICATION_INFO);
             let before;
             match step {
-                Step::Pipeline(numbers) => {
+                ReadStep::Pipeline(numbers) => {
                     let sent_ms = self.queue_pipeline(names, numbers.clone());
                     self.client.connection().queue(&REPLICATION_INFO);
                     before = self.receive_info()?;
                     self.receive_pipeline(numbers, sent_ms, visit)?;
                 }
-                Step::Oversized(at) => {
+                ReadStep::Oversized(at) => {
                     before = self.receive_info()?;
                     self.read_oversized(names, at, sizes[at], visit)?;
                     self.client.connection().queue(&REPLICATION_INFO);
                 }
             }
-            positions.resize(next, Position::between(&before, &self.receive_info()?));
+            positions.resize(next, ReplicationSpan::between(&before, &self.receive_info()?));
         }
         Ok(positions)
     }
@@ -413,7 +413,7 @@ impl KeyReader {
         names: &KeyNames,
         sizes: &[Option<u64>],
         next: &mut usize,
-    ) -> Result<Option<Step>, Error> {
+    ) -> Result<Option<ReadStep>, Error> {
         let start = *next;
         if start == names.len() {
             return Ok(None);
@@ -431,7 +431,7 @@ impl KeyReader {
         self.pace.take(count);
         *next += count;
         let is_oversized = size(start) > self.monitor.dump_bytes();
-        Ok(Some(if is_oversized { Step::Oversized(start) } else { Step::Pipeline(start..*next) }))
+        Ok(Some(if is_oversized { ReadStep::Oversized(start) } else { ReadStep::Pipeline(start..*next) }))
     }
 
     fn read_pipeline(
@@ -540,7 +540,7 @@ impl KeyReader {
         let size = pieces.size;
         let payload = match outcome {
             Ok(Some(payload)) => payload,
-            Ok(None) => return visit(at, Dump::Absent),
+            Ok(None) => return visit(at, DumpReply::Absent),
             Err(PieceError::Node(error)) => return Err(self.failure(error)),
             Err(_) if size <= self.monitor.indivisible_bytes() => {
                 return self.read_pipeline(names, at..at + 1, visit);
@@ -549,17 +549,17 @@ impl KeyReader {
                 let reason = format!(
                     "the value is too large for the server's free memory, and {reason}. Raise maxmemory, or read from a replica"
                 );
-                return visit(at, Dump::Unreadable(reason));
+                return visit(at, DumpReply::Unreadable(reason));
             }
         };
         self.queue_expiry(key);
         self.flush()?;
         let dump = match self.receive_expiry(self.now_ms())? {
-            ReplyHeader::Integer(..=-2) => Dump::Absent,
+            ReplyHeader::Integer(..=-2) => DumpReply::Absent,
             ReplyHeader::Integer(at_ms) => {
-                Dump::Small { expire_at_ms: (at_ms >= 0).then_some(at_ms), payload: &payload }
+                DumpReply::Small { expire_at_ms: (at_ms >= 0).then_some(at_ms), payload: &payload }
             }
-            ReplyHeader::Error(error) if error.is_unavailable() => Dump::refused(&error),
+            ReplyHeader::Error(error) if error.is_unavailable() => DumpReply::refused(&error),
             ReplyHeader::Error(error) => return Err(self.failure(error)),
             _ => return Err(self.failure(unexpected())),
         };

@@ -2,7 +2,7 @@
 
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
-use persistence::rdb::{Checksum, Event, RawKey, RdbError, ScanMode, ScannedRecord, Scanner};
+use persistence::rdb::{ChecksumStatus, Event, RawKey, RdbError, ScanMode, ScannedRecord, Scanner};
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
 use std::io::Read;
@@ -80,7 +80,7 @@ impl From<Error> for ReadError {
 }
 
 pub struct ReadSummary {
-    pub checksum: Checksum,
+    pub checksum: ChecksumStatus,
     pub offset: u64,
     /// The number of keys that were skipped because of their slot.
     pub other_keys: u64,

@@ -5,7 +5,7 @@
 //! they have the same replication offset, or if one side's value was unchanged over a range of offsets that includes
 //! the other's. Without replication, the latest reads are compared.
 
-use crate::live::Position;
+use crate::live::ReplicationSpan;
 use crate::summary::Summary;
 use crate::verdict::{CompareRules, Difference, Verdict};
 use std::collections::VecDeque;
@@ -20,7 +20,7 @@ const CONFLICTS_MIN: u32 = 2;
 pub struct KeyReading {
     /// `None` if the key does not exist.
     pub summary: Option<Summary>,
-    pub position: Position,
+    pub position: ReplicationSpan,
     /// Whether the value takes much longer to read than a typical value.
     pub is_large: bool,
 }
@@ -28,8 +28,8 @@ pub struct KeyReading {
 /// Consecutive readings with the same result.
 struct UnchangedSpan {
     summary: Option<Summary>,
-    first: Position,
-    last: Position,
+    first: ReplicationSpan,
+    last: ReplicationSpan,
     since_ms: u64,
     until_ms: u64,
     readings: u32,
@@ -244,7 +244,7 @@ mod tests {
         let decided = steps.iter().zip(1..).find_map(|(&(side, offset, content), number)| {
             let kind = Kind::Known(Type::String);
             let summary = Some(Summary { kind, content, expire_at_ms: None, details: Details::default() });
-            let position = Position { history, is_replica: side == 1, first: offset, last: offset };
+            let position = ReplicationSpan { history, is_replica: side == 1, first: offset, last: offset };
             suspect.note(side, KeyReading { summary, position, is_large: false }, number * QUIET_MS);
             suspect.decide(
                 &CompareRules::default(),

@@ -10,7 +10,7 @@ use std::io::{self, Read};
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-pub(crate) enum Dump<'d> {
+pub(crate) enum DumpReply<'d> {
     Absent,
     /// The key cannot be read. Contains the reason.
     Unreadable(String),
@@ -25,11 +25,11 @@ pub(crate) enum Dump<'d> {
     },
 }
 
-impl Dump<'_> {
+impl DumpReply<'_> {
     /// Creates an `Unreadable` dump for an error reply. The reply's text is omitted, because it can contain the key
     /// name.
     pub(crate) fn refused(error: &ClientError) -> Self {
-        Dump::Unreadable(match error.code() {
+        DumpReply::Unreadable(match error.code() {
             "NOPERM" => {
                 "the user does not have permission to run DUMP and PEXPIRETIME for the key".to_owned()
             }
@@ -40,9 +40,9 @@ impl Dump<'_> {
     /// Whether the payload takes much longer to read than that of a typical key.
     pub(crate) fn is_large(&self) -> bool {
         match self {
-            Dump::Small { payload, .. } => payload.len() as u64 > SMALL_BYTES_MAX,
-            Dump::Large { .. } => true,
-            Dump::Absent | Dump::Unreadable(_) => false,
+            DumpReply::Small { payload, .. } => payload.len() as u64 > SMALL_BYTES_MAX,
+            DumpReply::Large { .. } => true,
+            DumpReply::Absent | DumpReply::Unreadable(_) => false,
         }
     }
 }
@@ -60,25 +60,25 @@ pub(crate) enum ReplyHeader {
 pub(crate) fn receive_dump(
     connection: &mut Connection,
     expiry: ReplyHeader,
-    take: &mut dyn FnMut(Dump<'_>),
+    take: &mut dyn FnMut(DumpReply<'_>),
 ) -> Result<u64, ClientError> {
     let dump = head(connection)?;
     let len = if let ReplyHeader::Bulk(len) = dump { Some(len) } else { None };
-    let mut rest = Bulk { connection, left: len.map_or(0, |len| len + 2), error: None };
+    let mut rest = BulkReader { connection, left: len.map_or(0, |len| len + 2), error: None };
     match (expiry, dump) {
         (_, ReplyHeader::Error(error)) | (ReplyHeader::Error(error), _) if error.is_unavailable() => {
-            take(Dump::refused(&error))
+            take(DumpReply::refused(&error))
         }
         (_, ReplyHeader::Error(error)) | (ReplyHeader::Error(error), _) => return Err(error),
         // The key does not exist, or was created or deleted between the two commands.
         (ReplyHeader::Integer(_), ReplyHeader::Null)
-        | (ReplyHeader::Integer(..=-2), ReplyHeader::Bulk(_)) => take(Dump::Absent),
+        | (ReplyHeader::Integer(..=-2), ReplyHeader::Bulk(_)) => take(DumpReply::Absent),
         (ReplyHeader::Integer(time_ms), ReplyHeader::Bulk(len)) => {
             let expire_at_ms = (time_ms >= 0).then_some(time_ms);
             if len <= SMALL_BYTES_MAX {
-                take(Dump::Small { expire_at_ms, payload: buffered(rest.connection, len as usize)? });
+                take(DumpReply::Small { expire_at_ms, payload: buffered(rest.connection, len as usize)? });
             } else {
-                take(Dump::Large { expire_at_ms, payload: &mut (&mut rest).take(len), len });
+                take(DumpReply::Large { expire_at_ms, payload: &mut (&mut rest).take(len), len });
             }
         }
         _ => return Err(unexpected()),
@@ -95,14 +95,14 @@ pub(crate) fn receive_time_ms(connection: &mut Connection) -> Result<i64, Client
 }
 
 /// A reader for the remaining bytes of a bulk string.
-struct Bulk<'c> {
+struct BulkReader<'c> {
     connection: &'c mut Connection,
     left: u64,
     /// The connection error that caused a read to fail, if any.
     error: Option<ClientError>,
 }
 
-impl Bulk<'_> {
+impl BulkReader<'_> {
     fn skip(mut self) -> Result<(), ClientError> {
         self.error.take().map_or(Ok(()), Err)?;
         while self.left > 0 {
@@ -116,7 +116,7 @@ impl Bulk<'_> {
     }
 }
 
-impl Read for Bulk<'_> {
+impl Read for BulkReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.error.is_none() {
             self.error = buffered(self.connection, 1).err();

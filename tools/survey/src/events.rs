@@ -28,12 +28,12 @@ struct PreviousNode {
 }
 
 #[derive(Default)]
-pub(crate) struct Events {
+pub(crate) struct EventDetector {
     nodes: HashMap<String, PreviousNode>,
     events: VecDeque<Event>,
 }
 
-impl Events {
+impl EventDetector {
     /// Records the changes since the previous poll and returns all events, newest first.
     pub(crate) fn update(&mut self, overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Event> {
         let servers = overview.shards.iter().flat_map(|s| s.nodes.iter().map(|node| (node, &s.nodes[0])));

@@ -7,7 +7,7 @@ use serde::Serialize;
 /// A node's synchronous replication state. The default is asynchronous, which also applies to nodes without these INFO
 /// fields.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize)]
-pub struct InSync {
+pub struct SyncReplicationInfo {
     /// This node's setting. The master's setting determines the mode of the shard.
     pub mode: ReplicationMode,
     pub status: InSyncStatus,
@@ -79,10 +79,10 @@ impl InSyncStatus {
     }
 }
 
-impl InSync {
-    pub fn of(info: &Info) -> InSync {
+impl SyncReplicationInfo {
+    pub fn of(info: &Info) -> SyncReplicationInfo {
         let is_sync = info.text("replication_mode") == ReplicationMode::Sync.name();
-        InSync {
+        SyncReplicationInfo {
             mode: if is_sync { ReplicationMode::Sync } else { ReplicationMode::Async },
             status: InSyncStatus::parse(info.text("in_sync_status")),
             set: info.text("in_sync_set").split_terminator(',').map(printable).collect(),

@@ -28,7 +28,7 @@ pub(crate) const UNREQUESTED_MS: u64 = 15_000;
 /// The maximum length of a name, key or command.
 const TEXT_BYTES_MAX: usize = 256;
 
-type Rows<Row> = Result<DetailTable<Row>, ClientError>;
+type DetailResult<Row> = Result<DetailTable<Row>, ClientError>;
 
 /// One node's details. A field is `None` if it was not requested.
 #[derive(Clone, Default)]
@@ -110,7 +110,7 @@ impl Inspector {
     }
 
     /// Reads the hot slots. Counters are cumulative, so a newly hot slot shows up only in the deltas between polls.
-    fn read_slots(&mut self, link: &mut Link) -> Rows<SlotRow> {
+    fn read_slots(&mut self, link: &mut Link) -> DetailResult<SlotRow> {
         let reply = match link.optional(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", "16383"])? {
             Ok(reply) => reply,
             Err(refusal) => return Ok(missing(refusal.reason)),
@@ -130,7 +130,7 @@ impl Inspector {
         Ok(part)
     }
 
-    fn hot_keys(&self, link: &mut Link) -> Rows<KeyRow> {
+    fn hot_keys(&self, link: &mut Link) -> DetailResult<KeyRow> {
         let reply = match link.optional(&["HOTKEYS", "GET"])? {
             Ok(reply) => reply,
             Err(refusal) => return Ok(missing(refusal.reason)),
@@ -198,7 +198,7 @@ fn is_monitoring(client_name: &str) -> bool {
     is_sentinel || client_name == CLIENT_NAME
 }
 
-fn slow_log(link: &mut Link) -> Rows<SlowRow> {
+fn slow_log(link: &mut Link) -> DetailResult<SlowRow> {
     let row = |entry: &Value| {
         let [id, unix_s, duration_us, args, client @ ..] = entry.items() else { return None };
         let args: Vec<&[u8]> = args.items().iter().filter_map(Value::bytes).collect();

@@ -1,7 +1,7 @@
 //! Counts Ctrl-C, SIGTERM and SIGHUP instead of ending the process, so that commands can stop their nodes first.
 
 use crate::error::Error;
-use crate::{aftermath, prompt};
+use crate::{interrupt_message, prompt};
 use nix::sys::signal::Signal;
 use platform::tools::is_ignored;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -44,7 +44,7 @@ impl Interrupt {
         Ok(interrupt)
     }
 
-    /// Arranges to print the [`aftermath`] message if a signal ends the process, even without
+    /// Arranges to print the [`interrupt_message`] message if a signal ends the process, even without
     /// [`Interrupt::catch_signals`].
     pub fn explain_signals() -> Result<(), Error> {
         let mut signals =
@@ -79,5 +79,5 @@ fn take_over(signals: impl Iterator<Item = i32>) -> Result<Signals, Error> {
 
 fn end_process(signal: i32) {
     // Ignore the result: the call fails only for an unknown signal.
-    aftermath::print_and(|| drop(signal_hook::low_level::emulate_default_handler(signal)));
+    interrupt_message::print_and(|| drop(signal_hook::low_level::emulate_default_handler(signal)));
 }

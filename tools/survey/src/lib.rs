@@ -24,7 +24,7 @@
 pub mod table;
 mod error;
 pub mod prompt;
-pub mod aftermath;
+pub mod interrupt_message;
 mod interrupt;
 pub mod clock;
 mod logins;
@@ -35,7 +35,7 @@ mod details;
 mod in_sync;
 mod overview;
 mod link;
-pub mod needs;
+pub mod required_commands;
 mod rates;
 mod inspect;
 mod cluster_view;
@@ -44,7 +44,7 @@ mod probe;
 mod pool;
 mod target;
 mod layout;
-mod numbers;
+mod shard_numbers;
 mod migrations;
 pub mod rules;
 mod health;
@@ -55,9 +55,9 @@ pub mod usage;
 
 use client::{Address, Auth, ClientError, Timeouts};
 use clock::Stopwatch;
-use events::Events;
+use events::EventDetector;
 use layout::{Discovery, Layout, Member};
-use numbers::ShardNumbers;
+use shard_numbers::ShardNumbers;
 use pool::{Pool, STALLED_MS};
 use probe::{Probe, Query};
 use std::collections::BTreeSet;
@@ -67,7 +67,7 @@ use target::{Failure, Target, Targets};
 pub use client::topology::SlotRange;
 pub use details::{ClientRow, CommandRow, DetailTable, KeyRow, Request, SlotRow, SlowRow};
 pub use error::Error;
-pub use in_sync::{InSync, InSyncStatus, ReplicationMode};
+pub use in_sync::{SyncReplicationInfo, InSyncStatus, ReplicationMode};
 pub use inspect::KEY_TRACKING_S;
 pub use interrupt::Interrupt;
 pub use layout::by_text;
@@ -98,7 +98,7 @@ pub struct Survey {
     discovery: Discovery,
     layout: Layout,
     numbers: ShardNumbers,
-    events: Events,
+    events: EventDetector,
 }
 
 impl Survey {
@@ -130,7 +130,7 @@ impl Survey {
             targets,
             discovery,
             numbers: ShardNumbers::default(),
-            events: Events::default(),
+            events: EventDetector::default(),
         }
     }
 

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const PENDING: &str = "waiting for the reply";
 
 /// The nodes whose details were requested: each node's address and, if it is responding, its latest sample.
-type Sources<'a> = [(String, Option<&'a Sample>)];
+type NodeSamples<'a> = [(String, Option<&'a Sample>)];
 
 pub(crate) fn add_details(overview: &mut Overview, request: &Request, layout: &Layout, targets: &Targets) {
     let chosen = layout.members().filter(|member| member.is_chosen(request));
@@ -56,7 +56,7 @@ impl<Row> DetailTable<Row> {
 }
 
 /// Merges identical notes from different nodes, and adds a note that lists the unresponsive nodes.
-fn sentences<'a>(mut notes: Vec<(&'a str, &'a String)>, sources: &'a Sources) -> Vec<String> {
+fn sentences<'a>(mut notes: Vec<(&'a str, &'a String)>, sources: &'a NodeSamples) -> Vec<String> {
     notes.extend(
         sources.iter().filter(|(_, sample)| sample.is_none()).map(|(address, _)| ("no answer", address)),
     );
@@ -64,7 +64,7 @@ fn sentences<'a>(mut notes: Vec<(&'a str, &'a String)>, sources: &'a Sources) ->
 }
 
 fn join<Row: Clone>(
-    sources: &Sources,
+    sources: &NodeSamples,
     part_of: fn(&NodeDetails) -> &Option<DetailTable<Row>>,
     node_of: fn(&mut Row) -> &mut String,
 ) -> DetailTable<Row> {
@@ -85,7 +85,7 @@ fn join<Row: Clone>(
     DetailTable { rows, notes: sentences(notes, sources) }
 }
 
-fn commands(sources: &Sources) -> DetailTable<CommandRow> {
+fn commands(sources: &NodeSamples) -> DetailTable<CommandRow> {
     let mut notes = Vec::new();
     let mut sums: BTreeMap<&str, CommandUse> = BTreeMap::new();
     for (address, sample) in sources {

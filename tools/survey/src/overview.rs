@@ -2,7 +2,7 @@
 //! control characters, but are not escaped for HTML.
 
 use super::details::{ClientRow, CommandRow, DetailTable, KeyRow, SlotRow, SlowRow};
-use super::in_sync::InSync;
+use super::in_sync::SyncReplicationInfo;
 use client::Address;
 use client::topology::SlotRange;
 use serde::Serialize;
@@ -109,7 +109,7 @@ pub struct Node {
     #[serde(rename = "figures")]
     pub metrics: Metrics,
     /// The synchronous replication state, or `None` if neither the node nor its shard is known to be synchronous.
-    pub in_sync: Option<InSync>,
+    pub in_sync: Option<SyncReplicationInfo>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize)]

@@ -4,7 +4,7 @@ use super::cluster_view::ClusterView;
 use super::details::Request;
 use super::inspect::{Inspector, NodeDetails, UNREQUESTED_MS};
 use super::link::{DENIED_PAUSE_MS, Link, OptionalReply, Refusal, field};
-use super::needs::CommandCheck;
+use super::required_commands::CommandCheck;
 use super::overview::{Kind, Metrics};
 use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, RecentActivity};
 use super::sentinel::{SentinelAnswer, SentinelCapabilities};

@@ -1,7 +1,7 @@
 //! Queries a Sentinel and parses its replies.
 
 use super::link::Link;
-use super::needs::CommandCheck;
+use super::required_commands::CommandCheck;
 use client::{Address, ClientError, Info, Value};
 
 /// What one Sentinel knows about one master.

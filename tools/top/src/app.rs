@@ -2,7 +2,7 @@
 
 use crate::monitoring;
 use crate::table::{Row, Sort, Table};
-use crate::views::{self, OutputTarget, Trends, VIEWS};
+use crate::views::{self, OutputTarget, OpsHistoryByNode, VIEWS};
 use admin::View;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::VecDeque;
@@ -39,7 +39,7 @@ pub(crate) struct Filter {
 }
 
 /// The node to which the Commands, Clients, Slow log, Slots and Keys views are restricted.
-pub(crate) struct Focus {
+pub(crate) struct FocusedNode {
     id: String,
     pub address: String,
 }
@@ -59,7 +59,7 @@ pub(crate) struct App {
     unfiltered: Overview,
     shows_monitoring: bool,
     pub view: View,
-    pub focus: Option<Focus>,
+    pub focus: Option<FocusedNode>,
     pub filter: Filter,
     pub selected: Option<usize>,
     pub viewport: Viewport,
@@ -67,7 +67,7 @@ pub(crate) struct App {
     pub is_frozen: bool,
     /// The totals from recent polls, oldest first.
     pub totals: VecDeque<Totals>,
-    trends: Trends,
+    trends: OpsHistoryByNode,
     sorts: [Option<Sort>; VIEWS.len()],
 }
 
@@ -86,7 +86,7 @@ impl App {
             popup: None,
             is_frozen: false,
             totals: VecDeque::new(),
-            trends: Trends::new(),
+            trends: OpsHistoryByNode::new(),
             sorts: [None; VIEWS.len()],
         };
         app.show(first);
@@ -248,7 +248,7 @@ impl App {
         let address = table.rows.get(self.selected.unwrap_or(0)).and_then(|row| row.node.as_ref());
         let node = self.overview.servers().find(|node| Some(&node.address) == address);
         let other = node.filter(|node| self.focus.as_ref().is_none_or(|focus| focus.id != node.id));
-        self.focus = other.map(|node| Focus { id: node.id.clone(), address: node.address.clone() });
+        self.focus = other.map(|node| FocusedNode { id: node.id.clone(), address: node.address.clone() });
         self.is_frozen = false;
     }
 }

@@ -23,7 +23,7 @@ mod terminal;
 mod once;
 mod live;
 
-use admin::Top;
+use admin::TopArgs;
 use client::{Address, ClientError};
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
@@ -47,7 +47,7 @@ enum Error {
 
 /// Runs `balas top`. Exits with status 1 if the node given on the command line cannot be queried. Problems in the
 /// deployment do not affect the exit status.
-pub fn run(args: &Top) -> ExitCode {
+pub fn run(args: &TopArgs) -> ExitCode {
     match show(args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(Error::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
@@ -58,7 +58,7 @@ pub fn run(args: &Top) -> ExitCode {
     }
 }
 
-fn show(args: &Top) -> Result<(), Error> {
+fn show(args: &TopArgs) -> Result<(), Error> {
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
     let is_live = !args.once && !args.json && !is_dumb && io::stdout().is_terminal();
     let mut survey = Survey::with_logins(args.node.clone(), args.login.load()?);

@@ -3,7 +3,7 @@
 use crate::app::{Action, App};
 use crate::screen;
 use crate::terminal::{self, Terminal};
-use admin::Top;
+use admin::TopArgs;
 use ratatui::crossterm::event::{self, Event};
 use signal_hook::consts::{SIGALRM, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
@@ -25,12 +25,12 @@ enum Message {
 }
 
 /// A request to poll immediately.
-enum Poll {
+enum PollRequest {
     With(Request),
     TrackKeys,
 }
 
-pub(crate) fn run(args: &Top, survey: Survey, first: Overview, timeout: Duration) -> io::Result<()> {
+pub(crate) fn run(args: &TopArgs, survey: Survey, first: Overview, timeout: Duration) -> io::Result<()> {
     let mut app = App::new(args.node.to_string(), args.view, first);
     let has_colours = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let (sender, messages) = mpsc::sync_channel(MESSAGES_MAX);
@@ -52,20 +52,20 @@ pub(crate) fn run(args: &Top, survey: Survey, first: Overview, timeout: Duration
                 Some(Action::Quit) => return Ok(()),
                 Some(Action::Suspend) => obey(SIGTSTP, &mut terminal)?,
                 Some(Action::Repaint) => terminal.enter()?,
-                Some(Action::TrackKeys) => drop(polls.send(Poll::TrackKeys)),
+                Some(Action::TrackKeys) => drop(polls.send(PollRequest::TrackKeys)),
                 None => {}
             },
         }
     }
 }
 
-fn react(app: &mut App, event: Event, polls: &Sender<Poll>) -> Option<Action> {
+fn react(app: &mut App, event: Event, polls: &Sender<PollRequest>) -> Option<Action> {
     let Event::Key(key) = event else { return None };
     let before = app.request();
     let action = app.press(key);
     if app.request() != before {
         // The poller runs until the process exits, so this send cannot fail.
-        let _ = polls.send(Poll::With(app.request()));
+        let _ = polls.send(PollRequest::With(app.request()));
     }
     action
 }
@@ -98,7 +98,7 @@ struct Poller {
 }
 
 impl Poller {
-    fn run(mut self, polls: &Receiver<Poll>, sender: &SyncSender<Message>) {
+    fn run(mut self, polls: &Receiver<PollRequest>, sender: &SyncSender<Message>) {
         // Rates need two polls, so run the second poll within one second even if the interval is longer.
         let soon = self.interval.min(Duration::from_secs(1));
         let mut pause = soon;
@@ -118,10 +118,10 @@ impl Poller {
         }
     }
 
-    fn prepare(&mut self, poll: Poll) {
+    fn prepare(&mut self, poll: PollRequest) {
         match poll {
-            Poll::With(request) => self.request = request,
-            Poll::TrackKeys => self.survey.start_key_tracking(),
+            PollRequest::With(request) => self.request = request,
+            PollRequest::TrackKeys => self.survey.start_key_tracking(),
         }
     }
 }

@@ -2,17 +2,17 @@
 
 use crate::format;
 use crate::views::{self, OutputTarget, summary};
-use admin::{Top, View};
+use admin::{TopArgs, View};
 use std::io::{self, Write};
 use survey::Overview;
 
-pub(crate) fn print(args: &Top, overview: &Overview) -> io::Result<()> {
+pub(crate) fn print(args: &TopArgs, overview: &Overview) -> io::Result<()> {
     let lines = if args.json { vec![serde_json::to_string(overview)?] } else { lines(args, overview) };
     let mut out = io::stdout().lock();
     lines.iter().try_for_each(|line| writeln!(out, "{}", line.trim_end()))
 }
 
-fn lines(args: &Top, overview: &Overview) -> Vec<String> {
+fn lines(args: &TopArgs, overview: &Overview) -> Vec<String> {
     let mut lines = vec![format!("{}  {}", args.node, summary::deployment(overview))];
     let totals: Vec<String> =
         summary::totals(overview).iter().map(|(name, sum)| format!("{name} {sum}")).collect();

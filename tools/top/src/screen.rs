@@ -343,7 +343,7 @@ mod tests {
     use super::*;
     use ratatui::crossterm::event::KeyCode;
     use survey::{
-        Event, InSync, InSyncStatus, Kind, Metrics, Migration, Node, Role, Shard, SlotRange, State,
+        Event, SyncReplicationInfo, InSyncStatus, Kind, Metrics, Migration, Node, Role, Shard, SlotRange, State,
     };
 
     /// A cluster with the longest IPv4 addresses, and a problem for each shard.
@@ -397,7 +397,7 @@ mod tests {
     fn synchronous_replication_fits_into_80_columns() {
         let mut overview = overview(1);
         let in_sync =
-            InSync { status: InSyncStatus::Replicated, uncommitted_clients: 42, ..InSync::default() };
+            SyncReplicationInfo { status: InSyncStatus::Replicated, uncommitted_clients: 42, ..SyncReplicationInfo::default() };
         overview.shards[0].nodes[0].in_sync = Some(in_sync);
         let lines = lines(&mut App::new("seed:1".into(), View::Nodes, overview), 80, 24);
         let words = |line: &String| line.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -20,11 +20,11 @@ use super::LATE_MS;
 use super::member::{Predecessor, SILENCE_MS};
 use crate::flags::NodeFlags;
 use crate::id::NodeId;
-use crate::in_sync::{InSyncSet, SetStamp};
+use crate::in_sync::{InSyncSet, InSyncSetVersion};
 use crate::machine::node::{Node, NodeIdx};
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log, notice};
-use crate::roster::{ReplicaRoster, ReviewRound, RosterChange, RosterReplica};
-use crate::wire::{Extension, Heartbeat, ShortMessage};
+use crate::roster::{ReplicaRoster, ReviewContext, RosterChange, ReplicaObservation};
+use crate::wire::{Extension, HeartbeatKind, ShortMessage};
 
 /// The duration of the lease that a member's echo grants this master, measured from the echoed beat. To allow for clock
 /// drift, it is shorter than the time that the member waits before running for election.
@@ -53,7 +53,7 @@ pub struct CommitRule {
 
 /// The status reported in a replica's latest echo.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Echo {
+pub(super) struct EchoStatus {
     run: Option<u64>,
     is_intact: bool,
     is_leaving: bool,
@@ -63,7 +63,7 @@ pub(super) struct Echo {
 /// The state of a synchronous shard's master.
 pub(super) struct MasterState {
     pub roster: ReplicaRoster<NodeId>,
-    pub proposal: Option<Proposal>,
+    pub proposal: Option<InSyncSetProposal>,
     pub has_changed: bool,
     /// Whether it is established that no witness has more data than this master. Even then, the master does not count
     /// as intact until its set is stored.
@@ -80,8 +80,8 @@ pub(super) struct MasterState {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Proposal {
-    pub stamp: SetStamp,
+pub(super) struct InSyncSetProposal {
+    pub stamp: InSyncSetVersion,
     /// The proposal is in nodes.conf once `saved_changes` reaches this value.
     pub changes: u64,
     /// When the proposal was made, or `None` once a quorum has stored it.
@@ -103,14 +103,14 @@ impl Machine {
     /// replicas. A synchronous master must call this about ten times per second.
     ///
     /// Requires: the server has followed [`Machine::commit_rule`] since before it read `round`.
-    pub fn review_replicas(&mut self, cx: &mut Cx<'_>, round: ReviewRound, acked: &[(NodeId, u64)]) {
+    pub fn review_replicas(&mut self, cx: &mut Cx<'_>, round: ReviewContext, acked: &[(NodeId, u64)]) {
         let start = cx.out.len();
         if self.is_in_doubt() {
             self.resolve_doubt(cx, acked);
         }
         if self.in_sync.as_master.is_some() && !self.is_in_doubt() {
             self.give_up_lost_successor(cx);
-            let peers: Vec<RosterReplica<NodeId>> =
+            let peers: Vec<ReplicaObservation<NodeId>> =
                 self.nodes.indices().into_iter().filter_map(|idx| self.peer(cx, idx, acked)).collect();
             let changes = self.in_sync.as_master.as_mut().map(|master| master.roster.review(round, &peers));
             for (id, change) in changes.unwrap_or_default() {
@@ -127,7 +127,7 @@ impl Machine {
 
     /// Returns a node's status as input for `review_replicas`, or `None` if the node is neither on the roster nor a
     /// replica of this master.
-    fn peer(&mut self, cx: &Cx<'_>, idx: NodeIdx, acked: &[(NodeId, u64)]) -> Option<RosterReplica<NodeId>> {
+    fn peer(&mut self, cx: &Cx<'_>, idx: NodeIdx, acked: &[(NodeId, u64)]) -> Option<ReplicaObservation<NodeId>> {
         let has_answered = std::mem::take(&mut self.nodes[idx].in_sync.has_answered);
         let node = &self.nodes[idx];
         let is_awaited = self.in_sync.as_master.as_ref()?.roster.awaited().any(|id| *id == node.id);
@@ -135,7 +135,7 @@ impl Machine {
         let echo = self.echo_of(idx);
         let acked_offset = acked.iter().find(|(id, _)| *id == node.id).map(|(_, offset)| *offset);
         let is_linked = acked_offset.is_some() || self.answered_links(idx).next().is_some();
-        (is_awaited || node.master == Some(self.me)).then(|| RosterReplica {
+        (is_awaited || node.master == Some(self.me)).then(|| ReplicaObservation {
             id: node.id,
             acked_offset,
             has_answered,
@@ -162,7 +162,7 @@ impl Machine {
     }
 
     /// Returns a replica's latest echo, or `None` if the replica has restarted since sending it.
-    fn echo_of(&self, idx: NodeIdx) -> Option<Echo> {
+    fn echo_of(&self, idx: NodeIdx) -> Option<EchoStatus> {
         let mut runs =
             self.answered_links(idx).filter_map(|link| self.links.get(link)).map(|link| link.peer_run);
         self.nodes[idx].in_sync.echo.filter(|echo| runs.all(|run| run == echo.run))
@@ -301,7 +301,7 @@ impl Machine {
         let now_ms = cx.steady_ms as u32;
         let peer = &mut self.nodes[sender].in_sync;
         // The sender is a replica, so any lease that this node granted it is obsolete.
-        (peer.echo, peer.promised_until_ms) = (Some(Echo { run, is_intact, is_leaving, is_applying }), None);
+        (peer.echo, peer.promised_until_ms) = (Some(EchoStatus { run, is_intact, is_leaving, is_applying }), None);
         let until_ms =
             beat_ms.map(|beat_ms| cx.steady_ms - i64::from(now_ms.wrapping_sub(beat_ms)) + LEASE_MS);
         peer.has_answered |= until_ms > peer.lease_until_ms.max(Some(cx.steady_ms + USEFUL_LEASE_MS));
@@ -402,7 +402,7 @@ impl Machine {
         } else if master.false_failovers > 0 && cx.steady_ms - master.calm_since_ms > STABLE_PERIOD_MS {
             (master.false_failovers, master.has_changed) = (0, true);
         }
-        let is_current = |proposal: Proposal| {
+        let is_current = |proposal: InSyncSetProposal| {
             let has_old_epoch = proposal.open_since_ms.is_some() && proposal.stamp.epoch != epoch;
             known == Some((proposal.stamp, self.config.is_synchronous)) && !has_old_epoch
         };
@@ -417,15 +417,15 @@ impl Machine {
     fn propose(&mut self, cx: &Cx<'_>, members: Vec<NodeId>) {
         let shard = self.me().shard;
         let epoch = self.me().config_epoch;
-        let last = self.in_sync.sets.get(&shard).map_or(SetStamp::default(), |set| set.stamp);
+        let last = self.in_sync.sets.get(&shard).map_or(InSyncSetVersion::default(), |set| set.stamp);
         let Some(master) = &mut self.in_sync.as_master else { return };
         if last.epoch > epoch {
             master.proposal = None;
             return;
         }
-        let stamp = SetStamp { epoch, version: last.version.saturating_add(1) };
+        let stamp = InSyncSetVersion { epoch, version: last.version.saturating_add(1) };
         let open_since_ms = master.proposal.and_then(|old| old.open_since_ms).or(Some(cx.steady_ms));
-        master.proposal = Some(Proposal { stamp, changes: self.in_sync.changes + 1, open_since_ms });
+        master.proposal = Some(InSyncSetProposal { stamp, changes: self.in_sync.changes + 1, open_since_ms });
         let set = InSyncSet { shard, stamp, false_failovers: master.false_failovers, members };
         self.adopt_set(&set);
     }
@@ -445,7 +445,7 @@ impl Machine {
 
     /// Returns the newest proposal if it is saved in nodes.conf. An unsaved proposal must not be sent, because its
     /// stamp could be reused after a restart.
-    fn saved_proposal(&self) -> Option<Proposal> {
+    fn saved_proposal(&self) -> Option<InSyncSetProposal> {
         self.in_sync
             .as_master
             .as_ref()?
@@ -455,7 +455,7 @@ impl Machine {
 
     /// Sends the proposal to the voters and replicas that have not confirmed it, on both links.
     fn send_proposal(&mut self, cx: &mut Cx<'_>) {
-        let Some(Proposal { stamp, open_since_ms, .. }) = self.saved_proposal() else { return };
+        let Some(InSyncSetProposal { stamp, open_since_ms, .. }) = self.saved_proposal() else { return };
         let repeat_ms = |sent_ms: i64| {
             open_since_ms
                 .map_or(REPEAT_MS, |since_ms| (sent_ms - since_ms).clamp(URGENT_REPEAT_MS, REPEAT_MS))
@@ -477,7 +477,7 @@ impl Machine {
             let Some(set) = self.in_sync.sets.get(&self.me().shard).cloned() else { return };
             self.nodes[idx].in_sync.proposed = Some((stamp, cx.steady_ms));
             for link in self.answered_links(idx) {
-                self.send_heartbeat_with(cx, link, Heartbeat::Pong, vec![Extension::Proposal(set.clone())]);
+                self.send_heartbeat_with(cx, link, HeartbeatKind::Pong, vec![Extension::Proposal(set.clone())]);
             }
         }
     }
@@ -507,7 +507,7 @@ impl Machine {
             return;
         }
         let Some(master) = &mut self.in_sync.as_master else { return };
-        master.proposal = Some(Proposal { open_since_ms: None, ..proposal });
+        master.proposal = Some(InSyncSetProposal { open_since_ms: None, ..proposal });
         master.stored = Some(master.roster.listed().copied().collect());
         master.roster.set_stored();
         self.in_sync.is_intact = true;

@@ -9,12 +9,12 @@
 
 use super::LATE_MS;
 use crate::id::NodeId;
-use crate::in_sync::SetStamp;
+use crate::in_sync::InSyncSetVersion;
 use crate::machine::node::NodeIdx;
 use crate::machine::send::PongRecipients;
-use crate::machine::{Cx, DatasetOrigin, LinkId, LogLevel, Machine, MasterLink, log};
+use crate::machine::{Cx, DatasetOrigin, LinkId, LogLevel, Machine, MasterLinkState, log};
 use crate::roster::STEP_MAX_MS;
-use crate::wire::{Heartbeat, ShortMessage};
+use crate::wire::{HeartbeatKind, ShortMessage};
 
 /// How long a member waits without a beat before it runs for election. A member that is promoted sooner needs its old
 /// master's acknowledgment for every write until this time has passed.
@@ -71,7 +71,7 @@ impl Machine {
         } else if self.in_sync.watch.counted_ms.is_none() && self.me().master.is_some() {
             // Announce this node's role first, because the master may not know yet that this node is its replica.
             if let Some(link) = self.me().master.and_then(|master| self.any_link(master)) {
-                self.send_heartbeat(cx, link, Heartbeat::Pong);
+                self.send_heartbeat(cx, link, HeartbeatKind::Pong);
             }
             self.watch_master(cx);
         }
@@ -108,7 +108,7 @@ impl Machine {
             if node.is_voter() && node.data_received_ms <= self.silence_began_ms() {
                 let outgoing = self.link_to(idx).filter(|_| node.ping_sent_ms == 0);
                 for link in outgoing.into_iter().chain(node.inbound) {
-                    self.send_heartbeat(cx, link, Heartbeat::Ping);
+                    self.send_heartbeat(cx, link, HeartbeatKind::Ping);
                 }
             }
         }
@@ -157,7 +157,7 @@ impl Machine {
         let watch = &mut self.in_sync.watch;
         watch.beat = Some((run, sent_ms));
         // A restarted master that may lack writes counts as silent until this replica has accepted its data.
-        if log_end.is_some() || matches!(self.replication.master_link, MasterLink::Up { .. }) {
+        if log_end.is_some() || matches!(self.replication.master_link, MasterLinkState::Up { .. }) {
             (watch.counted_ms, watch.silent_ms, watch.began_unix_ms) = (Some(cx.steady_ms), 0, cx.now_ms);
         }
         watch.catches_up_at = watch.catches_up_at.or(log_end);
@@ -173,7 +173,7 @@ impl Machine {
     pub(super) fn check_caught_up(&mut self) {
         let facts = &self.replication;
         let watch = &mut self.in_sync.watch;
-        if !matches!(facts.master_link, MasterLink::Up { .. }) {
+        if !matches!(facts.master_link, MasterLinkState::Up { .. }) {
             watch.catches_up_at = None;
         }
         self.in_sync.is_intact |= watch.catches_up_at.is_some_and(|offset| facts.repl_offset >= offset);
@@ -193,12 +193,12 @@ impl Machine {
         self.my_set().map(|set| set.members.contains(&self.me().id) && self.is_intact_replica())
     }
 
-    pub(crate) fn set_stamp(&self) -> Option<SetStamp> {
+    pub(crate) fn set_stamp(&self) -> Option<InSyncSetVersion> {
         self.my_set().map(|set| set.stamp)
     }
 
     /// Whether the master has proposed an in-sync set that is newer than `stamp` and excludes this replica.
-    pub(crate) fn is_left_out_since(&self, stamp: Option<SetStamp>) -> bool {
+    pub(crate) fn is_left_out_since(&self, stamp: Option<InSyncSetVersion>) -> bool {
         self.my_set().is_some_and(|set| Some(set.stamp) > stamp && !set.members.contains(&self.me().id))
     }
 

@@ -28,7 +28,7 @@ pub use view::{InSyncStatus, InSyncView};
 use super::send::PongRecipients;
 use super::{Cx, LinkId, Machine};
 use crate::id::{Epoch, NodeId, ShardId};
-use crate::in_sync::{InSyncSet, SetStamp};
+use crate::in_sync::{InSyncSet, InSyncSetVersion};
 use master::MasterState;
 use member::MasterMonitor;
 use sets::RecognizedVoters;
@@ -80,7 +80,7 @@ impl InSyncState {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerState {
     /// The epoch and version of this master's newest set that the peer has saved.
-    pub stored: Option<SetStamp>,
+    pub stored: Option<InSyncSetVersion>,
     /// The masters that the peer recognized as voters when it last confirmed an in-sync set. `vote_backing` is the same
     /// for its last vote.
     store_backing: Option<RecognizedVoters>,
@@ -89,11 +89,11 @@ pub(crate) struct PeerState {
     /// there is none. A pledge is overdue if its candidate should have won by now.
     pub overdue_epoch: Epoch,
     /// The last proposal sent to the peer, and when it was sent.
-    proposed: Option<(SetStamp, i64)>,
+    proposed: Option<(InSyncSetVersion, i64)>,
     /// The peer's pending proposal: its stamp, the link to reply on, and the `saved_changes` value to wait for.
-    unanswered: Option<(SetStamp, LinkId, u64)>,
+    unanswered: Option<(InSyncSetVersion, LinkId, u64)>,
     /// The peer's last echo to this master.
-    echo: Option<master::Echo>,
+    echo: Option<master::EchoStatus>,
     /// When the lease that the peer granted this master expires.
     lease_until_ms: Option<i64>,
     /// When the lease was last extended, even if the echo came too late to be useful.

@@ -10,10 +10,10 @@
 
 use super::PeerState;
 use crate::id::{Epoch, NodeId};
-use crate::in_sync::{InSyncSet, SetStamp, VotePledge};
+use crate::in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
-use crate::wire::{Extension, Header, Heartbeat};
+use crate::wire::{Extension, Header, HeartbeatKind};
 
 /// The masters that a voter recognized as current voters in its last response, with their epochs.
 #[derive(Clone, Debug)]
@@ -102,12 +102,12 @@ impl Machine {
         for idx in self.nodes.indices() {
             let due = self.nodes[idx].in_sync.unanswered.take_if(|(.., changes)| *changes <= saved);
             if let Some((stamp, link, _)) = due {
-                self.send_heartbeat_with(cx, link, Heartbeat::Pong, vec![self.answer(Some(stamp), None)]);
+                self.send_heartbeat_with(cx, link, HeartbeatKind::Pong, vec![self.answer(Some(stamp), None)]);
             }
         }
     }
 
-    fn answer(&self, stored: Option<SetStamp>, candidate: Option<NodeId>) -> Extension<'static> {
+    fn answer(&self, stored: Option<InSyncSetVersion>, candidate: Option<NodeId>) -> Extension<'static> {
         let backed = self.nodes.iter().filter(|(idx, _)| self.backs(*idx, candidate));
         Extension::Answer { stored, backs: backed.map(|(_, node)| (node.id, node.config_epoch)).collect() }
     }
@@ -248,7 +248,7 @@ impl Machine {
         if let Some(link) =
             self.election_link(to).filter(|_| self.nodes[to].abilities.knows_sets == Some(true))
         {
-            self.send_heartbeat_with(cx, link, Heartbeat::Pong, extensions);
+            self.send_heartbeat_with(cx, link, HeartbeatKind::Pong, extensions);
         }
     }
 

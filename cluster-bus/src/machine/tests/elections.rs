@@ -6,12 +6,12 @@ use super::*;
 pub(super) fn with_replica() -> Cluster {
     let mut cluster = Cluster::connected(4, 3);
     cluster.replica_of(3, 0);
-    cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+    cluster.set_link(3, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
     cluster
 }
 
 impl Cluster {
-    fn set_link(&mut self, at: usize, master_link: MasterLink) {
+    fn set_link(&mut self, at: usize, master_link: MasterLinkState) {
         let facts = ReplicationStatus {
             master_link,
             provenance: DatasetOrigin::Copy,
@@ -33,7 +33,7 @@ impl Cluster {
 
     pub(super) fn crash_master(&mut self, event: fn(LinkId) -> Event<'static>) {
         self.remove(0, event);
-        self.set_link(3, MasterLink::Down { since_ms: self.now_ms });
+        self.set_link(3, MasterLinkState::Down { since_ms: self.now_ms });
     }
 }
 
@@ -58,7 +58,7 @@ fn a_replica_that_was_loading_long_ago_serves_at_once_after_its_election() {
     let facts = ReplicationStatus { is_starting: true, ..ReplicationStatus::default() };
     cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.tick(10);
-    cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+    cluster.set_link(3, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
     cluster.tick(30);
     cluster.crash_master(|link| Event::LinkDown { link });
     cluster.tick(17);
@@ -126,7 +126,7 @@ fn links_through_a_proxy_are_no_evidence() {
     cluster.has_proxy = true;
     cluster.form(3);
     cluster.replica_of(3, 0);
-    cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+    cluster.set_link(3, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
     cluster.crash_master(|link| Event::LinkClosed { link });
     cluster.tick(10);
     assert!(!cluster.logged(3, "election"));
@@ -261,7 +261,7 @@ fn a_candidate_gives_its_votes_back_when_its_master_returns() {
     cluster.crash_master(|link| Event::LinkClosed { link });
     cluster.tick(4);
     assert_eq!(cluster.machines[1].nodes_conf().open_votes.len(), 1);
-    cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+    cluster.set_link(3, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
     cluster.tick(1);
     assert_eq!(cluster.machines[1].nodes_conf().open_votes, []);
 }
@@ -288,7 +288,7 @@ fn a_replica_replaces_a_new_master_that_it_has_never_reached() {
     for replica in [3, 4] {
         cluster.replica_of(replica, 0);
     }
-    let master_link = MasterLink::Up { last_interaction_ms: cluster.now_ms };
+    let master_link = MasterLinkState::Up { last_interaction_ms: cluster.now_ms };
     let facts = ReplicationStatus {
         repl_offset: 90,
         master_link,
@@ -313,7 +313,7 @@ fn an_early_failover_does_not_keep_a_restarted_replica_from_replacing_a_master_t
         cluster.machines.iter_mut().for_each(|machine| machine.config.node_timeout_ms = 3000);
         cluster.form(3);
         (3..5).for_each(|at| cluster.replica_of(at, 0));
-        cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+        cluster.set_link(3, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
         cluster.crash_master(|link| Event::LinkClosed { link });
         cluster.tick(7 + served_ticks);
         assert!(cluster.machines[3].is_master());
@@ -331,7 +331,7 @@ fn an_early_failover_does_not_keep_a_restarted_replica_from_replacing_a_master_t
 fn a_master_that_imports_its_first_slot_is_replaced() {
     let mut cluster = Cluster::connected(5, 3);
     cluster.replica_of(4, 3);
-    cluster.set_link(4, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+    cluster.set_link(4, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
     let (slot, ids) = (Slot::new(0).unwrap(), [cluster.id(0), cluster.id(3)]);
     cluster.call(3, |m, cx| m.set_slot_importing(cx, slot, ids[0].as_bytes())).unwrap();
     cluster.call(0, |m, cx| m.set_slot_migrating(cx, slot, ids[1].as_bytes())).unwrap();

@@ -1,7 +1,7 @@
 //! Synchronous shards: cases that the simulator has found.
 
 use super::*;
-use crate::{ReviewRound, VotePledge};
+use crate::{ReviewContext, VotePledge};
 
 /// Three masters, and node 3 as a member of the set of node 0.
 fn with_member() -> Cluster {
@@ -30,12 +30,12 @@ impl Cluster {
     pub(super) fn serve_with(&mut self, acked: &[(NodeId, u64)]) {
         self.tick(1);
         let master_link = match acked.is_empty() {
-            false => MasterLink::Up { last_interaction_ms: self.now_ms },
-            true => MasterLink::Never,
+            false => MasterLinkState::Up { last_interaction_ms: self.now_ms },
+            true => MasterLinkState::Never,
         };
         let of_replica =
             ReplicationStatus { master_link, provenance: DatasetOrigin::Copy, ..Default::default() };
-        let round = ReviewRound { now_ms: self.now_ms, ..ReviewRound::default() };
+        let round = ReviewContext { now_ms: self.now_ms, ..ReviewContext::default() };
         self.call(0, |m, cx| m.review_replicas(cx, round, acked));
         for at in 0..self.machines.len() {
             let facts = if self.machines[at].is_master() { ReplicationStatus::default() } else { of_replica };
@@ -47,7 +47,7 @@ impl Cluster {
     /// Lets node 0 drop node 3, whose replication link is gone. The new set is sent after a save of 10 ms.
     fn drop_member(&mut self) {
         self.tick(2);
-        let round = ReviewRound { now_ms: self.now_ms, ..ReviewRound::default() };
+        let round = ReviewContext { now_ms: self.now_ms, ..ReviewContext::default() };
         self.call(0, |m, cx| m.review_replicas(cx, round, &[]));
         assert!(self.logged(0, "leaves the in-sync set"));
         self.now_ms += 10;
@@ -363,7 +363,7 @@ fn a_restarted_master_that_a_member_confirms_does_not_wait_for_its_predecessor()
     cluster.call(0, |m, cx| m.step(cx, Event::Replication(facts)));
     for _ in 0..30 {
         cluster.tick(1);
-        let round = ReviewRound { now_ms: cluster.now_ms, ..ReviewRound::default() };
+        let round = ReviewContext { now_ms: cluster.now_ms, ..ReviewContext::default() };
         cluster.call(0, |m, cx| m.review_replicas(cx, round, &[(member, 0)]));
         for at in 0..4 {
             cluster.call(at, |m, cx| m.step(cx, Event::Saved { set_changes: m.set_changes() }));

@@ -35,7 +35,7 @@ use protocol::slot_set::SlotSet;
 
 /// The migrations of this node's shard.
 #[derive(Default)]
-pub(crate) struct Transfers {
+pub(crate) struct TransferTable {
     entries: Vec<TransferEntry>,
     /// The slots whose keys were deleted after a migration. Older data files may still contain those keys.
     pub discarded: SlotSet,
@@ -80,7 +80,7 @@ impl TransferEntry {
     }
 }
 
-impl Transfers {
+impl TransferTable {
     pub(super) fn iter(&self) -> impl Iterator<Item = &Transfer> {
         self.entries.iter().map(|entry| &entry.transfer)
     }

@@ -4,7 +4,7 @@
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log};
 use crate::transfer::{Stage, Transfer};
-use crate::wire::{Extension, Header, Heartbeat};
+use crate::wire::{Extension, Header, HeartbeatKind};
 use protocol::slot_set::bitmap_has;
 
 /// The interval at which a stage is resent until the peer responds.
@@ -42,7 +42,7 @@ impl Machine {
                     match has_stock_peer {
                         // Ping a Redis or Valkey peer: the slot claims in its PONG reveal the outcome.
                         true if link.is_incoming() || self.nodes[peer].ping_sent_ms != 0 => {}
-                        true => self.send_heartbeat(cx, link, Heartbeat::Ping),
+                        true => self.send_heartbeat(cx, link, HeartbeatKind::Ping),
                         false => self.send_stage(cx, link, &transfer, stage),
                     }
                 }
@@ -64,7 +64,7 @@ impl Machine {
 
     fn send_stage(&mut self, cx: &mut Cx<'_>, link: LinkId, transfer: &Transfer, stage: Stage) {
         let extension = Extension::Handover(Transfer { stage, ..transfer.clone() });
-        self.send_heartbeat_with(cx, link, Heartbeat::Pong, vec![extension]);
+        self.send_heartbeat_with(cx, link, HeartbeatKind::Pong, vec![extension]);
     }
 
     /// Resumes serving slots that were released to a Redis or Valkey target, but that the target never claimed.
@@ -173,7 +173,7 @@ impl Machine {
                 let links: Vec<LinkId> =
                     self.members_behind().filter_map(|idx| self.nodes[idx].inbound).collect();
                 for link in links {
-                    self.send_heartbeat(cx, link, Heartbeat::Ping);
+                    self.send_heartbeat(cx, link, HeartbeatKind::Ping);
                 }
             }
             (Stage::Released, None | Some((_, Stage::Abandoned, true, _))) if are_senders => {

@@ -5,7 +5,7 @@ use super::TransferEntry;
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
 use crate::transfer::{Stage, Transfer};
-use crate::wire::{Extension, Header, Heartbeat};
+use crate::wire::{Extension, Header, HeartbeatKind};
 
 /// How long an asynchronous master waits for a replica to confirm a stage. The limit applies only while a majority of
 /// the masters is reachable.
@@ -84,7 +84,7 @@ impl Machine {
         self.transfers.entries =
             told.into_iter().map(|transfer| TransferEntry::new(transfer, cx.steady_ms)).collect();
         self.todo.save_and_update();
-        self.send_heartbeat(cx, link, Heartbeat::Pong);
+        self.send_heartbeat(cx, link, HeartbeatKind::Pong);
     }
 
     /// Updates whether every electable replica has confirmed the migration's current stage.

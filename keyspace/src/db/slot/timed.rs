@@ -1,7 +1,7 @@
 //! A per-slot index of the hashes and sets that have [expiring fields](ExpiringFields), ordered by their earliest
 //! expiry.
 //!
-//! **Invariant:** `SlotExtras::timed` holds exactly one deadline for each such key. [`TimedMut`] updates the deadline
+//! **Invariant:** `SlotExtras::timed` holds exactly one deadline for each such key. [`ExpiringFieldsMut`] updates the deadline
 //! after the value changes.
 
 use std::ops::{Deref, DerefMut};
@@ -132,9 +132,9 @@ impl SlotData {
 impl<'a> EntryMut<'a> {
     /// Returns mutable access to the value, if it is a `T`. `key` must be the entry's key.
     #[inline]
-    pub fn into_timed_mut<T: ExpiringFields>(self, key: &'a [u8]) -> Option<TimedMut<'a, T>> {
+    pub fn into_timed_mut<T: ExpiringFields>(self, key: &'a [u8]) -> Option<ExpiringFieldsMut<'a, T>> {
         let value = self.entry.collection_mut::<T>()?;
-        Some(TimedMut {
+        Some(ExpiringFieldsMut {
             first_ms: value.timed_fields().and_then(HashValue::first_expiry_ms),
             value,
             key,
@@ -144,7 +144,7 @@ impl<'a> EntryMut<'a> {
 }
 
 /// Mutable access to a hash or set. On drop, updates the key's position in the slot's index of field expiries.
-pub struct TimedMut<'a, T: ExpiringFields> {
+pub struct ExpiringFieldsMut<'a, T: ExpiringFields> {
     value: RefMut<'a, T>,
     key: &'a [u8],
     /// The earliest expiry before the change.
@@ -152,7 +152,7 @@ pub struct TimedMut<'a, T: ExpiringFields> {
     extras: &'a mut Option<Box<SlotExtras>>,
 }
 
-impl<T: ExpiringFields> Deref for TimedMut<'_, T> {
+impl<T: ExpiringFields> Deref for ExpiringFieldsMut<'_, T> {
     type Target = T;
 
     #[inline]
@@ -161,14 +161,14 @@ impl<T: ExpiringFields> Deref for TimedMut<'_, T> {
     }
 }
 
-impl<T: ExpiringFields> DerefMut for TimedMut<'_, T> {
+impl<T: ExpiringFields> DerefMut for ExpiringFieldsMut<'_, T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut T {
         &mut self.value
     }
 }
 
-impl<T: ExpiringFields> Drop for TimedMut<'_, T> {
+impl<T: ExpiringFields> Drop for ExpiringFieldsMut<'_, T> {
     #[inline]
     fn drop(&mut self) {
         let first_ms = self.value.timed_fields().and_then(HashValue::first_expiry_ms);

@@ -29,12 +29,12 @@ enum Repr {
 }
 
 /// A segment's overlay: the new value of each changed byte, keyed by offset.
-type Changes = HashMap<u32, u8, foldhash::fast::FixedState>;
+type ChangedBytes = HashMap<u32, u8, foldhash::fast::FixedState>;
 
 #[derive(Clone, Debug)]
 struct Segment {
     bytes: Arc<Box<[u8]>>,
-    changes: Option<Box<Changes>>,
+    changes: Option<Box<ChangedBytes>>,
 }
 
 impl Segment {
@@ -93,7 +93,7 @@ impl Segment {
     }
 }
 
-fn apply(changes: &Changes, bytes: &mut [u8]) {
+fn apply(changes: &ChangedBytes, bytes: &mut [u8]) {
     changes.iter().for_each(|(&at, &byte)| bytes[at as usize] = byte);
 }
 

@@ -58,7 +58,7 @@ impl Header {
 
 /// The reason that BF.LOADCHUNK rejects a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum BadChunk {
+pub enum LoadChunkError {
     /// The cursor is smaller than the chunk's length.
     Cursor,
     /// The chunk does not start inside any layer.
@@ -110,12 +110,12 @@ impl BloomValue {
         Some((cursor + len as u64, chunk))
     }
 
-    pub fn load_chunk(&mut self, cursor: u64, chunk: &[u8]) -> Result<(), BadChunk> {
-        let before = cursor.checked_sub(chunk.len() as u64).filter(|_| cursor > 0).ok_or(BadChunk::Cursor)?;
-        let (index, at) = self.locate(before).ok_or(BadChunk::Position)?;
+    pub fn load_chunk(&mut self, cursor: u64, chunk: &[u8]) -> Result<(), LoadChunkError> {
+        let before = cursor.checked_sub(chunk.len() as u64).filter(|_| cursor > 0).ok_or(LoadChunkError::Cursor)?;
+        let (index, at) = self.locate(before).ok_or(LoadChunkError::Position)?;
         let bitmap = &mut self.layers[index].bitmap;
         if chunk.len() > bitmap.len() - at {
-            return Err(BadChunk::Length);
+            return Err(LoadChunkError::Length);
         }
         bitmap.write(at, chunk);
         Ok(())

@@ -5,7 +5,7 @@
 //! boxes match Redis, because they determine the order of unsorted results, and the results near the
 //! poles.
 
-use super::{Cell, EARTH_RADIUS_METERS, Edges, LATITUDE_MAX, Point, Polygon, RADIANS_PER_DEGREE, STEPS};
+use super::{GeohashCell, EARTH_RADIUS_METERS, BoundingBox, LATITUDE_MAX, Point, Polygon, RADIANS_PER_DEGREE, STEPS};
 use crate::types::zset::ScoreRange;
 
 /// Half of the map's width at the equator.
@@ -50,7 +50,7 @@ impl Shape {
     }
 
     /// Returns the shape's approximate bounding box, in degrees.
-    fn bounds(&self, center: Point) -> Edges {
+    fn bounds(&self, center: Point) -> BoundingBox {
         // The distances from the center to the eastern and northern edge, in meters.
         let (width, height) = match *self {
             Shape::Circle { radius, unit_meters } => (unit_meters * radius, unit_meters * radius),
@@ -68,7 +68,7 @@ impl Shape {
             true => longitude_delta(center.latitude - latitude_delta),
             false => longitude_delta(center.latitude + latitude_delta),
         };
-        Edges {
+        BoundingBox {
             west: center.longitude - delta,
             east: center.longitude + delta,
             south: center.latitude - latitude_delta,
@@ -82,7 +82,7 @@ pub struct Area<'s> {
     center: Point,
     shape: &'s Shape,
     /// The boxes to search. The first one contains the center. `None` for boxes outside the shape.
-    cells: [Option<Cell>; 9],
+    cells: [Option<GeohashCell>; 9],
     filter: CircleFilter,
 }
 
@@ -199,14 +199,14 @@ fn steps(reach_meters: f64, latitude: f64) -> u32 {
 
 /// Returns the boxes to search: the center's, then north, south, east, west, north-east, north-west,
 /// south-east, south-west.
-fn cells(center: Point, shape: &Shape) -> [Option<Cell>; 9] {
+fn cells(center: Point, shape: &Shape) -> [Option<GeohashCell>; 9] {
     const DIRECTIONS: [(i32, i32); 9] =
         [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
     // A polygon around a pole has its center outside the map's latitude range, so clamp it.
     let center = Point { latitude: center.latitude.clamp(-LATITUDE_MAX, LATITUDE_MAX), ..center };
     let bounds = shape.bounds(center);
     let mut steps = steps(shape.reach_meters(center), center.latitude);
-    let mut cell = Cell::of(center, steps, LATITUDE_MAX);
+    let mut cell = GeohashCell::of(center, steps, LATITUDE_MAX);
     // If the center is near an edge of its box, the shape may extend beyond the neighboring box. In that case, use
     // larger boxes.
     let falls_short = cell.moved(0, 1).edges().north < bounds.north
@@ -215,7 +215,7 @@ fn cells(center: Point, shape: &Shape) -> [Option<Cell>; 9] {
         || cell.moved(-1, 0).edges().west > bounds.west;
     if steps > 1 && falls_short {
         steps -= 1;
-        cell = Cell::of(center, steps, LATITUDE_MAX);
+        cell = GeohashCell::of(center, steps, LATITUDE_MAX);
     }
     let edges = cell.edges();
     let is_needed = |(east, north): (i32, i32)| {
@@ -228,9 +228,9 @@ fn cells(center: Point, shape: &Shape) -> [Option<Cell>; 9] {
     DIRECTIONS.map(|direction| is_needed(direction).then(|| cell.moved(direction.0, direction.1)))
 }
 
-impl Cell {
+impl GeohashCell {
     /// Returns the neighbor at an offset of -1, 0 or 1 boxes east and north, wrapping around at the map's edges.
-    fn moved(&self, east: i32, north: i32) -> Cell {
+    fn moved(&self, east: i32, north: i32) -> GeohashCell {
         const LONGITUDES: u64 = 0xaaaa_aaaa_aaaa_aaaa;
         const LATITUDES: u64 = 0x5555_5555_5555_5555;
         let unused = 64 - 2 * self.steps;
@@ -247,6 +247,6 @@ impl Cell {
         };
         let longitude = count(self.bits, LONGITUDES, LATITUDES, east);
         let latitude = count(self.bits, LATITUDES, LONGITUDES, north);
-        Cell { bits: longitude | latitude, steps: self.steps }
+        GeohashCell { bits: longitude | latitude, steps: self.steps }
     }
 }

@@ -41,12 +41,12 @@ impl Point {
 
     /// Returns the score of this position.
     pub fn score(&self) -> f64 {
-        Cell::of(*self, STEPS, LATITUDE_MAX).bits as f64
+        GeohashCell::of(*self, STEPS, LATITUDE_MAX).bits as f64
     }
 
     /// Returns the center of a score's box. Any score is valid.
     pub fn from_score(score: f64) -> Point {
-        let edges = Cell { bits: to_bits(score), steps: STEPS }.edges();
+        let edges = GeohashCell { bits: to_bits(score), steps: STEPS }.edges();
         let middle = |min: f64, max: f64, most: f64| ((min + max) / 2.0).min(most).max(-most);
         Point {
             longitude: middle(edges.west, edges.east, LONGITUDE_MAX),
@@ -59,7 +59,7 @@ impl Point {
     pub fn text(&self) -> [u8; 11] {
         const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         // Re-encode the position: standard geohashes cover latitudes up to ±90°, whereas scores stop at about ±85°.
-        let bits = Cell::of(*self, STEPS, 90.0).bits;
+        let bits = GeohashCell::of(*self, STEPS, 90.0).bits;
         std::array::from_fn(|at| match at {
             10 => ALPHABET[0],
             _ => ALPHABET[(bits >> (52 - 5 * (at + 1)) & 0x1f) as usize],
@@ -101,23 +101,23 @@ fn to_bits(score: f64) -> u64 {
 
 /// A box on the map, identified by a geohash prefix with `steps` bits per coordinate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Cell {
+struct GeohashCell {
     bits: u64,
     steps: u32,
 }
 
 /// The edges of a box, in degrees.
 #[derive(Clone, Copy, Debug)]
-struct Edges {
+struct BoundingBox {
     west: f64,
     east: f64,
     south: f64,
     north: f64,
 }
 
-impl Cell {
+impl GeohashCell {
     /// Returns the box that contains a position, on a map with the given maximum latitude.
-    fn of(point: Point, steps: u32, latitude_max: f64) -> Cell {
+    fn of(point: Point, steps: u32, latitude_max: f64) -> GeohashCell {
         let part = |value: f64, most: f64| {
             let offset = (value + most) / (most + most);
             // The result is not clamped, so the maximum coordinate maps to one past the last box.
@@ -125,14 +125,14 @@ impl Cell {
         };
         let latitude = part(point.latitude, latitude_max);
         let longitude = part(point.longitude, LONGITUDE_MAX);
-        Cell { bits: interleave(latitude) | interleave(longitude) << 1, steps }
+        GeohashCell { bits: interleave(latitude) | interleave(longitude) << 1, steps }
     }
 
-    fn edges(&self) -> Edges {
+    fn edges(&self) -> BoundingBox {
         let (latitude, longitude) = (deinterleave(self.bits), deinterleave(self.bits >> 1));
         let parts = (1u64 << self.steps) as f64;
         let edge = |part: u32, most: f64| -most + f64::from(part) / parts * (most + most);
-        Edges {
+        BoundingBox {
             west: edge(longitude, LONGITUDE_MAX),
             east: edge(longitude.wrapping_add(1), LONGITUDE_MAX),
             south: edge(latitude, LATITUDE_MAX),

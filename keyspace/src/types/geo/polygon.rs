@@ -1,6 +1,6 @@
 //! Polygons, for BYPOLYGON. Their sides are straight lines in longitude and latitude, as in Valkey.
 
-use super::{Edges, LATITUDE_MAX, LONGITUDE_MAX, Point, RADIANS_PER_DEGREE};
+use super::{BoundingBox, LATITUDE_MAX, LONGITUDE_MAX, Point, RADIANS_PER_DEGREE};
 
 /// A closed polygon. It need not be convex, and its sides may cross.
 #[derive(Clone, PartialEq, Debug)]
@@ -27,10 +27,10 @@ impl Polygon {
     }
 
     /// Returns the smallest box that contains the polygon.
-    pub(super) fn bounds(&self) -> Edges {
+    pub(super) fn bounds(&self) -> BoundingBox {
         let none =
-            Edges { west: LONGITUDE_MAX, east: -LONGITUDE_MAX, south: LATITUDE_MAX, north: -LATITUDE_MAX };
-        self.vertices.iter().fold(none, |edges, vertex| Edges {
+            BoundingBox { west: LONGITUDE_MAX, east: -LONGITUDE_MAX, south: LATITUDE_MAX, north: -LATITUDE_MAX };
+        self.vertices.iter().fold(none, |edges, vertex| BoundingBox {
             west: edges.west.min(vertex.longitude),
             east: edges.east.max(vertex.longitude),
             south: edges.south.min(vertex.latitude),
@@ -40,7 +40,7 @@ impl Polygon {
 
     /// Returns the distance from `center` to the farthest corner of [`Polygon::bounds`].
     pub(super) fn reach_meters(&self, center: Point) -> f64 {
-        let Edges { west, east, south, north } = self.bounds();
+        let BoundingBox { west, east, south, north } = self.bounds();
         let corners = [(west, north), (east, north), (west, south), (east, south)];
         let distances = corners.map(|(longitude, latitude)| center.distance(&Point { longitude, latitude }));
         distances.into_iter().fold(0.0, f64::max)

@@ -2,7 +2,7 @@
 
 use super::value_type::ValueType;
 use crate::defragmenter::Defragmenter;
-use json::{BlockMover, Value, View};
+use json::{DefragPolicy, Value, View};
 use protocol::Module;
 
 /// The typical size of one allocation in a document. `free_effort` uses it to estimate the number of allocations.
@@ -77,7 +77,7 @@ impl ValueType for JsonValue {
     }
 }
 
-impl BlockMover for Defragmenter {
+impl DefragPolicy for Defragmenter {
     fn must_move<T>(&mut self, content: &T, block_bytes: usize) -> bool {
         Defragmenter::must_move(self, content, block_bytes)
     }

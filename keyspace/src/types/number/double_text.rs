@@ -41,7 +41,7 @@ fn append_shortest(out: &mut Vec<u8>, value: f64) {
     } else if value == 0.0 {
         out.extend_from_slice(if value.is_sign_negative() { b"-0" } else { b"0" });
     } else {
-        let digits = Digits::of(value.abs());
+        let digits = DecimalFloat::of(value.abs());
         if value < 0.0 {
             out.push(b'-');
         }
@@ -50,13 +50,13 @@ fn append_shortest(out: &mut Vec<u8>, value: f64) {
 }
 
 /// The number `d₁d₂…dₙ` × 10^`exponent`, with decimal digits.
-struct Digits {
+struct DecimalFloat {
     digits: [u8; 20],
     len: usize,
     exponent: i32,
 }
 
-impl Digits {
+impl DecimalFloat {
     fn as_slice(&self) -> &[u8] {
         &self.digits[..self.len]
     }
@@ -129,7 +129,7 @@ impl Digits {
     /// Generates just enough digits to fall between `lower` and `upper`, then adjusts the last digit to get as close to
     /// `value` as possible.
     fn between(value: ScaledFloat, upper: ScaledFloat, lower: u64, exponent: i32) -> Self {
-        let mut digits = Digits { digits: [0; 20], len: 0, exponent };
+        let mut digits = DecimalFloat { digits: [0; 20], len: 0, exponent };
         let to_value = upper.mantissa - value.mantissa;
         let mut delta = upper.mantissa - lower;
         let shift = upper.exponent.unsigned_abs();

@@ -32,7 +32,7 @@ pub fn double_as_i64(value: f64) -> Option<i64> {
 
 /// The result of parsing an entire string as C's `strtod` would.
 #[derive(Clone, Copy, PartialEq, Debug)]
-struct Strtod {
+struct StrtodResult {
     value: f64,
     /// Whether the value overflowed or underflowed.
     out_of_range: bool,
@@ -88,11 +88,11 @@ pub fn parse_double_weight(text: &[u8]) -> Option<f64> {
     lenient(text).filter(|number| !number.out_of_range && !number.value.is_nan()).map(|number| number.value)
 }
 
-fn lenient(text: &[u8]) -> Option<Strtod> {
+fn lenient(text: &[u8]) -> Option<StrtodResult> {
     // Ignore everything from the first NUL onward, because Redis parses the input as a C string.
     let text = text.split(|&byte| byte == 0).next().unwrap_or_default();
     if text.is_empty() {
-        return Some(Strtod { value: 0.0, out_of_range: false });
+        return Some(StrtodResult { value: 0.0, out_of_range: false });
     }
     let number = text.iter().position(|byte| !is_c_space(*byte)).map_or(&[][..], |start| &text[start..]);
     strtod(number)
@@ -107,18 +107,18 @@ fn is_c_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }
 
-fn strtod(text: &[u8]) -> Option<Strtod> {
+fn strtod(text: &[u8]) -> Option<StrtodResult> {
     let (negative, magnitude) = split_sign(text);
     let parsed = if let Some(value) = short_decimal(magnitude) {
-        Strtod { value, out_of_range: false }
+        StrtodResult { value, out_of_range: false }
     } else if let Some(value) = special(magnitude) {
-        Strtod { value, out_of_range: false }
+        StrtodResult { value, out_of_range: false }
     } else if let Some(hex) = strip_hex_prefix(magnitude) {
         parse_hex(hex)?
     } else {
         parse_decimal(magnitude)?
     };
-    Some(Strtod { value: if negative { -parsed.value } else { parsed.value }, ..parsed })
+    Some(StrtodResult { value: if negative { -parsed.value } else { parsed.value }, ..parsed })
 }
 
 /// Fast path for most scores: parses up to 15 bytes of digits with at most one decimal point. At this length, an `f64`
@@ -178,21 +178,21 @@ fn is_nan_suffix(text: &[u8]) -> bool {
 }
 
 /// The digits before and after an optional point, and the text after them.
-struct Digits<'a> {
+struct MantissaDigits<'a> {
     integer: &'a [u8],
     fraction: &'a [u8],
     rest: &'a [u8],
 }
 
 /// Splits `text` into integer digits, fraction digits and the remainder. Returns `None` if there are no digits.
-fn split_digits(text: &[u8], is_digit: impl Fn(u8) -> bool) -> Option<Digits<'_>> {
+fn split_digits(text: &[u8], is_digit: impl Fn(u8) -> bool) -> Option<MantissaDigits<'_>> {
     let run = |text: &[u8]| text.iter().position(|&byte| !is_digit(byte)).unwrap_or(text.len());
     let (integer, rest) = text.split_at(run(text));
     let (fraction, rest) = match rest {
         [b'.', rest @ ..] => rest.split_at(run(rest)),
         rest => (&rest[..0], rest),
     };
-    (!integer.is_empty() || !fraction.is_empty()).then_some(Digits { integer, fraction, rest })
+    (!integer.is_empty() || !fraction.is_empty()).then_some(MantissaDigits { integer, fraction, rest })
 }
 
 /// Parses an exponent (`e+12`) that begins with one of `marks`. Its magnitude saturates at one million.
@@ -207,21 +207,21 @@ fn split_exponent(text: &[u8], marks: [u8; 2]) -> Option<i32> {
     Some(if negative { -magnitude } else { magnitude })
 }
 
-fn parse_decimal(text: &[u8]) -> Option<Strtod> {
+fn parse_decimal(text: &[u8]) -> Option<StrtodResult> {
     let digits = split_digits(text, |byte| byte.is_ascii_digit())?;
     split_exponent(digits.rest, *b"eE")?;
     let value: f64 = std::str::from_utf8(text).ok()?.parse().ok()?;
     let nonzero = digits.integer.iter().chain(digits.fraction).any(|&digit| digit != b'0');
-    Some(Strtod { value, out_of_range: value.is_infinite() || (nonzero && value == 0.0) })
+    Some(StrtodResult { value, out_of_range: value.is_infinite() || (nonzero && value == 0.0) })
 }
 
 /// Parses the text after `0x`: hexadecimal digits with an optional point and a binary exponent (`1.8p3`).
-fn parse_hex(text: &[u8]) -> Option<Strtod> {
+fn parse_hex(text: &[u8]) -> Option<StrtodResult> {
     let digits = split_digits(text, |byte| byte.is_ascii_hexdigit())?;
     let exponent = split_exponent(digits.rest, *b"pP")?;
     let number = hex_mantissa(&digits);
     let value = scale_to_double(number.mantissa, number.sticky, number.exponent.saturating_add(exponent));
-    Some(Strtod { value, out_of_range: value.is_infinite() || (number.mantissa != 0 && value == 0.0) })
+    Some(StrtodResult { value, out_of_range: value.is_infinite() || (number.mantissa != 0 && value == 0.0) })
 }
 
 /// The number `mantissa` × 2^`exponent`. `sticky` means that nonzero bits below it were dropped.
@@ -231,7 +231,7 @@ struct HexNumber {
     exponent: i32,
 }
 
-fn hex_mantissa(digits: &Digits<'_>) -> HexNumber {
+fn hex_mantissa(digits: &MantissaDigits<'_>) -> HexNumber {
     let mut number = HexNumber { mantissa: 0, sticky: false, exponent: -4 * digits.fraction.len() as i32 };
     for &byte in digits.integer.iter().chain(digits.fraction) {
         let digit = char::from(byte).to_digit(16).unwrap_or(0);

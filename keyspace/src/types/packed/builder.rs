@@ -1,6 +1,6 @@
 //! Builds a packed table in bulk. Inserting records one at a time would rewrite a bucket's block for each record.
 
-use super::{Block, EncodedLengths, MAX_BYTES, MAX_RECORDS, PackedTable, STEPS, split_record, tag_of};
+use super::{BucketView, EncodedLengths, MAX_BYTES, MAX_RECORDS, PackedTable, STEPS, split_record, tag_of};
 use crate::hash::hash;
 use crate::linear::bucket_of;
 
@@ -42,7 +42,7 @@ impl<const PARTS: usize> Builder<PARTS> {
             let places = self.places[start..end].iter();
             records.extend(places.map(|place| (tag_of(place.hash), self.record(place).0)));
             table.buckets.push(None);
-            table.put(index, Block::build(&records));
+            table.put(index, BucketView::build(&records));
             records.clear();
             start = end;
         }

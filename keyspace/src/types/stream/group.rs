@@ -320,7 +320,7 @@ pub struct GroupLoader {
 
 /// The error for a group with inconsistent data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum GroupCorrupt {
+pub enum GroupLoadError {
     /// An entry is pending twice, or belongs to two consumers.
     DuplicateEntry,
     DuplicateConsumer,
@@ -340,9 +340,9 @@ impl GroupLoader {
         id: StreamId,
         delivery_time_ms: i64,
         delivery_count: u64,
-    ) -> Result<(), GroupCorrupt> {
+    ) -> Result<(), GroupLoadError> {
         match self.unowned.insert(id, (delivery_time_ms, delivery_count.min(MAX_COUNT))) {
-            Some(_) => Err(GroupCorrupt::DuplicateEntry),
+            Some(_) => Err(GroupLoadError::DuplicateEntry),
             None => Ok(()),
         }
     }
@@ -353,9 +353,9 @@ impl GroupLoader {
         name: &[u8],
         seen_time_ms: i64,
         active_time_ms: Option<i64>,
-    ) -> Result<ConsumerId, GroupCorrupt> {
+    ) -> Result<ConsumerId, GroupLoadError> {
         if !self.group.create_consumer(name, seen_time_ms) {
-            return Err(GroupCorrupt::DuplicateConsumer);
+            return Err(GroupLoadError::DuplicateConsumer);
         }
         let id = self.group.id_of(name).unwrap_or_default();
         if let Some(consumer) = self.group.by_id_mut(id) {
@@ -364,27 +364,27 @@ impl GroupLoader {
         Ok(id)
     }
 
-    pub fn owned(&mut self, consumer: ConsumerId, id: StreamId) -> Result<(), GroupCorrupt> {
+    pub fn owned(&mut self, consumer: ConsumerId, id: StreamId) -> Result<(), GroupLoadError> {
         let (time_ms, count) = self.take_unowned(id)?;
         self.group.assign(id, consumer, time_ms, count);
         Ok(())
     }
 
-    pub fn released(&mut self, id: StreamId) -> Result<(), GroupCorrupt> {
+    pub fn released(&mut self, id: StreamId) -> Result<(), GroupLoadError> {
         let (_, count) = self.take_unowned(id)?;
         self.group.release(id, count);
         Ok(())
     }
 
-    fn take_unowned(&mut self, id: StreamId) -> Result<(i64, u64), GroupCorrupt> {
+    fn take_unowned(&mut self, id: StreamId) -> Result<(i64, u64), GroupLoadError> {
         self.unowned.remove(&id).ok_or_else(|| match self.group.pending(id) {
-            Some(_) => GroupCorrupt::DuplicateEntry,
-            None => GroupCorrupt::UnknownEntry,
+            Some(_) => GroupLoadError::DuplicateEntry,
+            None => GroupLoadError::UnknownEntry,
         })
     }
 
-    pub fn finish(self) -> Result<Group, GroupCorrupt> {
-        if self.unowned.is_empty() { Ok(self.group) } else { Err(GroupCorrupt::Unowned) }
+    pub fn finish(self) -> Result<Group, GroupLoadError> {
+        if self.unowned.is_empty() { Ok(self.group) } else { Err(GroupLoadError::Unowned) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Deduplication state for XADD IDMP: each producer's recent messages, and the entry IDs assigned to them.
 //!
 //! A producer identifies each message by an *idempotent ID*. A message's record is kept until the producer has
-//! [`IdmpLimits::max_size`] newer ones, or until [`Idempotency::expire`] finds it older than
+//! [`IdmpLimits::max_size`] newer ones, or until [`IdmpState::expire`] finds it older than
 //! [`IdmpLimits::duration_seconds`]. Age is measured from the timestamp in the entry's ID or, if that is in the future,
 //! from when this node created or loaded the record. Each node expires records by its own clock.
 
@@ -42,13 +42,13 @@ pub struct IdmpCounters {
 
 /// Identifies a message for deduplication.
 #[derive(Clone, Copy, Debug)]
-pub struct Message<'a> {
+pub struct IdmpKey<'a> {
     pub producer: &'a [u8],
     pub idempotent_id: &'a [u8],
 }
 
 #[derive(Clone, Debug)]
-pub struct Idempotency {
+pub struct IdmpState {
     limits: IdmpLimits,
     counters: IdmpCounters,
     /// The producers by name, shared copy-on-write with clones of the stream. Every producer has at least one record.
@@ -89,9 +89,9 @@ impl Producer {
     }
 }
 
-impl Idempotency {
-    pub(super) fn new(limits: IdmpLimits) -> Idempotency {
-        Idempotency {
+impl IdmpState {
+    pub(super) fn new(limits: IdmpLimits) -> IdmpState {
+        IdmpState {
             limits,
             counters: IdmpCounters::default(),
             producers: BTreeMap::new(),
@@ -110,7 +110,7 @@ impl Idempotency {
     pub fn set_limits(&mut self, limits: IdmpLimits) -> bool {
         let is_change = limits != self.limits;
         if is_change {
-            *self = Idempotency { counters: self.counters, is_used: true, ..Idempotency::new(limits) };
+            *self = IdmpState { counters: self.counters, is_used: true, ..IdmpState::new(limits) };
         }
         is_change
     }
@@ -137,25 +137,25 @@ impl Idempotency {
     }
 
     /// Returns the entry ID recorded for a message.
-    pub fn find(&self, message: Message<'_>) -> Option<StreamId> {
+    pub fn find(&self, message: IdmpKey<'_>) -> Option<StreamId> {
         self.producers.get(message.producer)?.entries.get(message.idempotent_id).copied()
     }
 
     /// Records the entry ID assigned to a message, replacing any earlier record of that message.
-    pub fn record(&mut self, message: Message<'_>, entry: StreamId, now_ms: i64) {
+    pub fn record(&mut self, message: IdmpKey<'_>, entry: StreamId, now_ms: i64) {
         let since_ms = entry.ms.min(now_ms.max(0) as u64);
         self.insert(message, entry, since_ms, since_ms);
     }
 
-    /// Like [`Idempotency::record`], for a record loaded from a file. The next [`Idempotency::expire`] caps its time at
+    /// Like [`IdmpState::record`], for a record loaded from a file. The next [`IdmpState::expire`] caps its time at
     /// the current time.
-    pub fn load(&mut self, message: Message<'_>, entry: StreamId) {
+    pub fn load(&mut self, message: IdmpKey<'_>, entry: StreamId) {
         self.insert(message, entry, entry.ms, JUST_LOADED);
     }
 
     /// Stores a record whose age is measured from `since_ms`. A new producer is added to `by_age` with the time
     /// `producer_ms`.
-    fn insert(&mut self, message: Message<'_>, entry: StreamId, since_ms: u64, producer_ms: u64) {
+    fn insert(&mut self, message: IdmpKey<'_>, entry: StreamId, since_ms: u64, producer_ms: u64) {
         let producer = Arc::make_mut(match self.producers.get_mut(message.producer) {
             Some(producer) => producer,
             None => {
@@ -178,7 +178,7 @@ impl Idempotency {
         self.counters.added = (self.counters.added + 1).min(MAX_COUNT);
     }
 
-    /// Whether [`Idempotency::expire`] has work.
+    /// Whether [`IdmpState::expire`] has work.
     pub fn is_due(&self, now_ms: i64) -> bool {
         self.by_age.peek().is_some_and(|Reverse((oldest_ms, _))| *oldest_ms < self.kept_from_ms(now_ms))
     }
@@ -252,8 +252,8 @@ pub fn content_id(fields: &[(&[u8], &[u8])]) -> [u8; 16] {
 mod tests {
     use super::*;
 
-    fn message<'a>(producer: &'a str, id: &'a str) -> Message<'a> {
-        Message { producer: producer.as_bytes(), idempotent_id: id.as_bytes() }
+    fn message<'a>(producer: &'a str, id: &'a str) -> IdmpKey<'a> {
+        IdmpKey { producer: producer.as_bytes(), idempotent_id: id.as_bytes() }
     }
 
     fn at(ms: u64) -> StreamId {
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn each_producer_keeps_its_newest_records() {
-        let mut all = Idempotency::new(IdmpLimits { duration_seconds: 1, max_size: 2 });
+        let mut all = IdmpState::new(IdmpLimits { duration_seconds: 1, max_size: 2 });
         all.record(message("other", "a"), at(1), 9_000);
         for (ms, id) in [(2, "a"), (3, "b"), (4, "a"), (5, "c")] {
             all.record(message("p", id), at(ms), 9_000);
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn records_of_entries_ahead_of_the_clock_expire_too() {
-        let mut all = Idempotency::new(IdmpLimits { duration_seconds: 1, max_size: 10 });
+        let mut all = IdmpState::new(IdmpLimits { duration_seconds: 1, max_size: 10 });
         all.record(message("p", "made"), at(u64::MAX), 5_000);
         all.load(message("q", "old"), at(4_900));
         all.load(message("q", "loaded"), at(u64::MAX));
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn records_expire_in_steps_and_a_clone_keeps_them() {
-        let mut all = Idempotency::new(IdmpLimits { duration_seconds: 1, max_size: 10 });
+        let mut all = IdmpState::new(IdmpLimits { duration_seconds: 1, max_size: 10 });
         let empty_bytes = all.memory_bytes();
         for producer in 0..100 {
             all.record(message(&producer.to_string(), "early"), at(5_000), 9_000);

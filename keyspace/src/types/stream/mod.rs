@@ -19,9 +19,9 @@ mod radix;
 mod read;
 mod references;
 
-pub use group::{Consumer, ConsumerId, Group, GroupCorrupt, GroupLoader, PendingEntry};
+pub use group::{Consumer, ConsumerId, Group, GroupLoadError, GroupLoader, PendingEntry};
 pub use id::{IdError, NewId, StreamId};
-pub use idempotency::{Idempotency, IdmpCounters, IdmpLimits, Message, content_id};
+pub use idempotency::{IdmpState, IdmpCounters, IdmpLimits, IdmpKey, content_id};
 pub use node::{Entry, Fields, Node};
 pub use read::{AutoClaimOptions, AutoClaimResult, ClaimOptions, ClaimOutcome, DeletedEntry, NackMode};
 pub use references::{AcksByGroup, ReferencePolicy, TrimResult};
@@ -31,7 +31,7 @@ use crate::defragmenter::{Defragmenter, MAX_TREE_LEN};
 use crate::types::listpack::Listpack;
 use crate::types::value_type::ValueType;
 use names::NameMap;
-use nodes::{NodeRange, Nodes};
+use nodes::{NodeRange, NodeMap};
 use std::fmt;
 use std::iter::{Peekable, Rev};
 use std::ops::{Bound, RangeBounds};
@@ -53,13 +53,13 @@ pub struct StreamValue {
 #[derive(Clone, Default, Debug)]
 struct Inner {
     /// The nodes that hold the entries, shared copy-on-write with clones of the stream.
-    nodes: Nodes,
+    nodes: NodeMap,
     /// The number of nodes that Redis' radix tree would have for this stream. Reported by XINFO STREAM.
     radix_nodes: u64,
     groups: NameMap<Box<Group>>,
     marks: StreamMetadata,
     /// The deduplication state for XADD IDMP. `None` means default limits and no records.
-    idempotency: Option<Box<Idempotency>>,
+    idempotency: Option<Box<IdmpState>>,
 }
 
 /// The metadata of a stream.
@@ -109,30 +109,30 @@ impl std::error::Error for AppendError {}
 
 /// The entries that XTRIM keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TrimTo {
+pub enum TrimStrategy {
     MaxLen(u64),
     MinId(StreamId),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Trim {
-    pub to: TrimTo,
+pub struct TrimOptions {
+    pub to: TrimStrategy,
     /// Remove only whole nodes.
     pub approximate: bool,
     /// The maximum number of entries to remove. 0 means no limit.
     pub limit: u64,
 }
 
-impl Trim {
-    pub fn exact(to: TrimTo) -> Self {
-        Trim { to, approximate: false, limit: 0 }
+impl TrimOptions {
+    pub fn exact(to: TrimStrategy) -> Self {
+        TrimOptions { to, approximate: false, limit: 0 }
     }
 
     /// Creates an approximate trim. As in Redis, `limit` defaults to the number of entries in 100 full nodes.
-    pub fn approximate(to: TrimTo, limit: Option<u64>, limits: &Limits) -> Self {
+    pub fn approximate(to: TrimStrategy, limit: Option<u64>, limits: &Limits) -> Self {
         let hundred_nodes = (limits.stream_node_max_entries as u64).saturating_mul(100);
         let default = if hundred_nodes == 0 { 10_000 } else { hundred_nodes.min(1_000_000) };
-        Trim { to, approximate: true, limit: limit.unwrap_or(default) }
+        TrimOptions { to, approximate: true, limit: limit.unwrap_or(default) }
     }
 }
 
@@ -213,7 +213,7 @@ impl ValueType for StreamValue {
         let per_node = size_of::<(StreamId, Arc<Node>)>() * 4 / 3 + size_of::<usize>() + size_of::<Node>();
         let groups = self.inner.groups.iter();
         size_of::<Inner>()
-            + self.idempotency().map_or(0, Idempotency::memory_bytes)
+            + self.idempotency().map_or(0, IdmpState::memory_bytes)
             + nodes.len() * per_node
             + bytes * nodes.len() / usize::max(count, 1)
             + groups
@@ -231,7 +231,7 @@ impl ValueType for StreamValue {
 
     fn free_effort(&self) -> usize {
         let pending = self.inner.groups.values().map(|group| 1 + group.pending_len() / 16);
-        let records = self.idempotency().map_or(0, Idempotency::record_count);
+        let records = self.idempotency().map_or(0, IdmpState::record_count);
         1 + self.inner.nodes.len() + pending.sum::<usize>() + records
     }
 
@@ -357,19 +357,19 @@ impl StreamValue {
 
     /// Removes the oldest entries, and returns how many. An approximate trim removes only whole nodes. An exact trim
     /// also marks the excess entries in the first remaining node as deleted.
-    pub fn trim(&mut self, trim: &Trim) -> u64 {
+    pub fn trim(&mut self, trim: &TrimOptions) -> u64 {
         let mut removed = 0;
         while let Some((&master, node)) = self.inner.nodes.first() {
             let (len, live) = (self.inner.marks.len, node.live());
-            if matches!(trim.to, TrimTo::MaxLen(max) if len <= max) {
+            if matches!(trim.to, TrimStrategy::MaxLen(max) if len <= max) {
                 break;
             }
             if trim.limit > 0 && removed + live > trim.limit {
                 break;
             }
             let whole = match trim.to {
-                TrimTo::MaxLen(max) => len - live >= max,
-                TrimTo::MinId(min) => node.entries(master).next_back().is_none_or(|last| last.id < min),
+                TrimStrategy::MaxLen(max) => len - live >= max,
+                TrimStrategy::MinId(min) => node.entries(master).next_back().is_none_or(|last| last.id < min),
             };
             if whole {
                 self.inner.remove_node(master);
@@ -388,17 +388,17 @@ impl StreamValue {
         removed
     }
 
-    fn trim_first_node(&mut self, to: TrimTo) -> u64 {
+    fn trim_first_node(&mut self, to: TrimStrategy) -> u64 {
         let Inner { nodes, marks, .. } = &mut *self.inner;
         let Some((&master, first)) = nodes.range_mut(..).next() else { return 0 };
         let mut excess = match to {
-            TrimTo::MaxLen(max) => marks.len - max,
-            TrimTo::MinId(_) => 0,
+            TrimStrategy::MaxLen(max) => marks.len - max,
+            TrimStrategy::MinId(_) => 0,
         };
         let removed = Arc::make_mut(first).delete_front(master, |entry| match to {
-            TrimTo::MinId(min) => entry.id < min,
-            TrimTo::MaxLen(_) if excess == 0 => false,
-            TrimTo::MaxLen(_) => {
+            TrimStrategy::MinId(min) => entry.id < min,
+            TrimStrategy::MaxLen(_) if excess == 0 => false,
+            TrimStrategy::MaxLen(_) => {
                 excess -= u64::from(!entry.is_deleted());
                 true
             }
@@ -450,9 +450,9 @@ impl StreamValue {
     }
 
     /// Returns the entries from `end` to `start`, inclusive, in reverse order.
-    pub fn range_back(&self, start: StreamId, end: StreamId) -> RangeBack<'_> {
+    pub fn range_back(&self, start: StreamId, end: StreamId) -> RevRange<'_> {
         let nodes = self.inner.nodes.range(..=end);
-        RangeBack { nodes, current: None, start, end }
+        RevRange { nodes, current: None, start, end }
     }
 
     pub fn contains(&self, id: StreamId) -> bool {
@@ -486,17 +486,17 @@ impl StreamValue {
 }
 
 /// Iterates over all entries, including deleted ones, from the beginning of the node that would contain `start`.
-fn forward(nodes: &Nodes, start: StreamId) -> ForwardNodes<'_> {
+fn forward(nodes: &NodeMap, start: StreamId) -> ForwardEntries<'_> {
     let holder = nodes.range(..=start).next_back().map_or(Bound::Unbounded, |(&id, _)| Bound::Included(id));
-    ForwardNodes { nodes: nodes.range((holder, Bound::Unbounded)), current: None }
+    ForwardEntries { nodes: nodes.range((holder, Bound::Unbounded)), current: None }
 }
 
-struct ForwardNodes<'a> {
+struct ForwardEntries<'a> {
     nodes: NodeRange<'a>,
     current: Option<node::Entries<'a>>,
 }
 
-impl<'a> Iterator for ForwardNodes<'a> {
+impl<'a> Iterator for ForwardEntries<'a> {
     type Item = Entry<'a>;
 
     #[inline(always)]
@@ -514,7 +514,7 @@ impl<'a> Iterator for ForwardNodes<'a> {
 /// Looks up entries in ascending ID order. Each lookup resumes where the last one ended, so each node is scanned only
 /// once.
 pub struct EntryFinder<'a> {
-    nodes: &'a Nodes,
+    nodes: &'a NodeMap,
     /// The rest of the current node.
     entries: Option<Peekable<node::Entries<'a>>>,
     /// The range of IDs that `entries` can contain.
@@ -522,7 +522,7 @@ pub struct EntryFinder<'a> {
 }
 
 impl<'a> EntryFinder<'a> {
-    fn new(nodes: &'a Nodes) -> Self {
+    fn new(nodes: &'a NodeMap) -> Self {
         EntryFinder { nodes, entries: None, ids: (Bound::Unbounded, Bound::Unbounded) }
     }
 
@@ -542,7 +542,7 @@ impl<'a> EntryFinder<'a> {
 
 /// An iterator over entries. See [`StreamValue::range`].
 pub struct Range<'a> {
-    entries: ForwardNodes<'a>,
+    entries: ForwardEntries<'a>,
     start: StreamId,
     end: StreamId,
 }
@@ -557,14 +557,14 @@ impl<'a> Iterator for Range<'a> {
 }
 
 /// An iterator over entries in reverse order. See [`StreamValue::range_back`].
-pub struct RangeBack<'a> {
+pub struct RevRange<'a> {
     nodes: NodeRange<'a>,
     current: Option<Rev<node::Entries<'a>>>,
     start: StreamId,
     end: StreamId,
 }
 
-impl<'a> Iterator for RangeBack<'a> {
+impl<'a> Iterator for RevRange<'a> {
     type Item = Entry<'a>;
 
     fn next(&mut self) -> Option<Entry<'a>> {
@@ -628,7 +628,7 @@ impl StreamValue {
         let (duration_seconds, max_size) = (limits.stream_idmp_duration_seconds, limits.stream_idmp_max_size);
         let limits =
             Some(IdmpLimits { duration_seconds, max_size }).filter(|&limits| limits != IdmpLimits::DEFAULT);
-        self.inner.idempotency = limits.map(|limits| Box::new(Idempotency::new(limits)));
+        self.inner.idempotency = limits.map(|limits| Box::new(IdmpState::new(limits)));
     }
 
     pub fn idmp_limits(&self) -> IdmpLimits {
@@ -636,13 +636,13 @@ impl StreamValue {
     }
 
     /// Returns the deduplication state, or `None` if neither IDMP nor XCFGSET has been used on this stream.
-    pub fn idempotency(&self) -> Option<&Idempotency> {
+    pub fn idempotency(&self) -> Option<&IdmpState> {
         self.inner.idempotency.as_deref().filter(|idempotency| idempotency.is_used)
     }
 
     /// Returns the IDMP state, creating it if necessary. This makes the stream [extended](StreamValue::is_extended).
-    pub fn idempotency_mut(&mut self) -> &mut Idempotency {
-        let new = || Box::new(Idempotency::new(IdmpLimits::DEFAULT));
+    pub fn idempotency_mut(&mut self) -> &mut IdmpState {
+        let new = || Box::new(IdmpState::new(IdmpLimits::DEFAULT));
         let idempotency = self.inner.idempotency.get_or_insert_with(new);
         idempotency.is_used = true;
         idempotency

@@ -8,12 +8,12 @@ use std::ops::{Bound, RangeBounds};
 
 const MAX_FEW: usize = 8;
 
-type Named<V> = (Box<[u8]>, V);
+type NameMapEntry<V> = (Box<[u8]>, V);
 
 #[derive(Clone, Debug)]
 pub(super) enum NameMap<V> {
     /// Sorted by name.
-    Few(Vec<Named<V>>),
+    Few(Vec<NameMapEntry<V>>),
     Many(BTreeMap<Box<[u8]>, V>),
 }
 
@@ -23,7 +23,7 @@ impl<V> Default for NameMap<V> {
     }
 }
 
-fn place<V>(few: &[Named<V>], name: &[u8]) -> Result<usize, usize> {
+fn place<V>(few: &[NameMapEntry<V>], name: &[u8]) -> Result<usize, usize> {
     few.binary_search_by(|(held, _)| (**held).cmp(name))
 }
 

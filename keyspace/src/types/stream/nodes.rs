@@ -13,12 +13,12 @@ pub(super) type NodeRange<'a> =
 
 /// **Invariant:** `last` is the node with the greatest ID.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Nodes {
+pub(super) struct NodeMap {
     earlier: BTreeMap<StreamId, Arc<Node>>,
     last: Option<(StreamId, Arc<Node>)>,
 }
 
-impl Nodes {
+impl NodeMap {
     pub(super) fn len(&self) -> usize {
         self.earlier.len() + usize::from(self.last.is_some())
     }

@@ -4,12 +4,12 @@
 //! each key. Counting them on every XINFO would be slow for large streams, so the count is updated whenever a key is
 //! added or removed.
 
-use super::{Nodes, StreamId};
+use super::{NodeMap, StreamId};
 
 const KEY_BYTES: u32 = 16;
 
 /// Returns how many radix tree nodes inserting `id` would add to a tree of `others`, which must not contain `id`.
-pub(super) fn nodes_for(others: &Nodes, id: StreamId) -> u64 {
+pub(super) fn nodes_for(others: &NodeMap, id: StreamId) -> u64 {
     let before = |id: StreamId| others.range(..id).next_back().map(|(&other, _)| shared_bytes(id, other));
     let after = |id: StreamId| {
         let mut rest = others.range(id..).map(|(&other, _)| other);
@@ -64,7 +64,7 @@ mod tests {
         u64::from(shared > 0) + 1 + branches.map(|keys| count(keys, branch + 1)).sum::<u64>()
     }
 
-    fn count_ids(ids: &Nodes) -> u64 {
+    fn count_ids(ids: &NodeMap) -> u64 {
         count(&ids.range(..).map(|(id, _)| id.to_bytes()).collect::<Vec<_>>(), 0)
     }
 
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn each_key_changes_the_count_by_its_nodes() {
         let mut rng = fastrand::Rng::with_seed(5);
-        let mut ids = Nodes::default();
+        let mut ids = NodeMap::default();
         for _ in 0..20_000 {
             // Few different bytes, so that there are branches everywhere.
             let mut part = || (0..8).fold(0, |part, _| part << 8 | u64::from(rng.u8(..2) * rng.u8(..3)));

@@ -2,7 +2,7 @@
 //!
 //! A group *refers* to an entry if the entry is in its pending list or has not been delivered to it yet.
 
-use super::{Group, StreamId, StreamValue, Trim, TrimTo};
+use super::{Group, StreamId, StreamValue, TrimOptions, TrimStrategy};
 use std::ops::Bound;
 use triomphe::Arc;
 
@@ -85,7 +85,7 @@ impl StreamValue {
     /// Like [`StreamValue::trim`], with DELREF or ACKED. As in Redis, even an approximate trim removes individual
     /// entries, not just whole nodes. DELREF clears the whole trimmed range from the pending lists, including entries
     /// that were deleted earlier.
-    pub fn trim_with(&mut self, trim: &Trim, references: ReferencePolicy) -> TrimResult {
+    pub fn trim_with(&mut self, trim: &TrimOptions, references: ReferencePolicy) -> TrimResult {
         let respects = references == ReferencePolicy::Respect;
         let read_by_all = self.inner.groups.values().filter(|_| respects).map(|group| group.last_id).min();
         let mut trimmed = TrimResult::default();
@@ -101,8 +101,8 @@ impl StreamValue {
             for id in node.entries(master).filter(|entry| !entry.is_deleted()).map(|entry| entry.id) {
                 is_done = read_by_all.is_some_and(|last| id > last)
                     || match trim.to {
-                        TrimTo::MaxLen(max) => self.inner.marks.len - ids.len() as u64 <= max,
-                        TrimTo::MinId(min) => id >= min,
+                        TrimStrategy::MaxLen(max) => self.inner.marks.len - ids.len() as u64 <= max,
+                        TrimStrategy::MinId(min) => id >= min,
                     };
                 if is_done {
                     break;
@@ -131,9 +131,9 @@ impl StreamValue {
         if references == ReferencePolicy::Delete {
             let first_kept = (!self.is_empty()).then_some(self.inner.marks.first_id);
             let end = match trim.to {
-                TrimTo::MinId(min) => first_kept.map_or(min, |first| first.min(min)).previous(),
-                TrimTo::MaxLen(0) if first_kept.is_none() => Some(StreamId::MAX),
-                TrimTo::MaxLen(_) => last_removed,
+                TrimStrategy::MinId(min) => first_kept.map_or(min, |first| first.min(min)).previous(),
+                TrimStrategy::MaxLen(0) if first_kept.is_none() => Some(StreamId::MAX),
+                TrimStrategy::MaxLen(_) => last_removed,
             };
             trimmed.acknowledged = end.map(|end| self.acknowledge_up_to(end)).unwrap_or_default();
         }

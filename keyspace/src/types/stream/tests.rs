@@ -21,7 +21,7 @@ fn row(entry: &Entry<'_>) -> Row {
 enum Op {
     Append(NewId, u64, Vec<(Vec<u8>, Vec<u8>)>),
     Delete(Vec<StreamId>),
-    Trim(Trim),
+    Trim(TrimOptions),
 }
 
 fn any_id() -> impl Strategy<Value = StreamId> {
@@ -42,10 +42,10 @@ fn fields() -> impl Strategy<Value = Vec<(Vec<u8>, Vec<u8>)>> {
 fn op() -> impl Strategy<Value = Op> {
     let new_id =
         prop_oneof![Just(NewId::Auto), (0u64..60).prop_map(NewId::AutoSeq), any_id().prop_map(NewId::Exact),];
-    let to = prop_oneof![(0u64..20).prop_map(TrimTo::MaxLen), any_id().prop_map(TrimTo::MinId)];
+    let to = prop_oneof![(0u64..20).prop_map(TrimStrategy::MaxLen), any_id().prop_map(TrimStrategy::MinId)];
     let trim = (to, any::<bool>(), 0u64..8).prop_map(|(to, approximate, limit)| match approximate {
-        true => Trim { to, approximate, limit },
-        false => Trim::exact(to),
+        true => TrimOptions { to, approximate, limit },
+        false => TrimOptions::exact(to),
     });
     prop_oneof![
         10 => (new_id, 0u64..60, fields()).prop_map(|(id, now_ms, fields)| Op::Append(id, now_ms, fields)),
@@ -111,8 +111,8 @@ proptest! {
                 Op::Trim(trim) => {
                     let removed = stream.trim(&trim) as usize;
                     let exact = match trim.to {
-                        TrimTo::MaxLen(max) => model.len().saturating_sub(max as usize),
-                        TrimTo::MinId(min) => model.iter().filter(|row| row.0 < min).count(),
+                        TrimStrategy::MaxLen(max) => model.len().saturating_sub(max as usize),
+                        TrimStrategy::MinId(min) => model.iter().filter(|row| row.0 < min).count(),
                     };
                     if trim.approximate {
                         prop_assert!(removed <= exact && (trim.limit == 0 || removed as u64 <= trim.limit));
@@ -144,7 +144,7 @@ proptest! {
             stream.range_back(StreamId::MIN, StreamId::MAX).for_each(|entry| drop(row(&entry)));
             let _ = stream.append(NewId::Auto, &[("f", "v")], 50, &Limits::default());
             stream.delete_all(&ids);
-            stream.trim(&Trim::exact(TrimTo::MaxLen(0)));
+            stream.trim(&TrimOptions::exact(TrimStrategy::MaxLen(0)));
         }
     }
 }
@@ -162,8 +162,8 @@ fn nodes_are_limited_by_entries_and_bytes() {
         stream.append(NewId::Auto, &[("field", &value)], 1000, &limits).unwrap();
     }
     assert_eq!(stream.node_count(), 4);
-    assert_eq!(stream.trim(&Trim::approximate(TrimTo::MaxLen(60), None, &limits)), 100);
-    assert_eq!(stream.trim(&Trim::approximate(TrimTo::MaxLen(60), Some(50), &limits)), 0);
+    assert_eq!(stream.trim(&TrimOptions::approximate(TrimStrategy::MaxLen(60), None, &limits)), 100);
+    assert_eq!(stream.trim(&TrimOptions::approximate(TrimStrategy::MaxLen(60), Some(50), &limits)), 0);
     assert_eq!(stream.first_id_with_deleted(), id(101, 0));
 }
 
@@ -359,7 +359,7 @@ fn lag_is_returned_only_if_it_is_known() {
     assert_eq!(lag(&stream), None);
     delivered(&mut stream, "alice", 0, true, 0);
     assert_eq!(lag(&stream), Some(0));
-    stream.trim(&Trim::exact(TrimTo::MaxLen(0)));
+    stream.trim(&TrimOptions::exact(TrimStrategy::MaxLen(0)));
     assert_eq!(stream.entries_added_up_to(id(1, 0)), Some(5));
 }
 
@@ -367,13 +367,13 @@ fn lag_is_returned_only_if_it_is_known() {
 fn loading_a_group() {
     let mut loader = GroupLoader::new(id(3, 0), Some(2));
     assert_eq!(loader.pending(id(1, 0), 100, 3), Ok(()));
-    assert_eq!(loader.pending(id(1, 0), 100, 3), Err(GroupCorrupt::DuplicateEntry));
+    assert_eq!(loader.pending(id(1, 0), 100, 3), Err(GroupLoadError::DuplicateEntry));
     assert_eq!(loader.pending(id(2, 0), 100, 3), Ok(()));
     let alice = loader.consumer(b"alice", 7, Some(8)).unwrap();
-    assert_eq!(loader.consumer(b"alice", 7, None), Err(GroupCorrupt::DuplicateConsumer));
+    assert_eq!(loader.consumer(b"alice", 7, None), Err(GroupLoadError::DuplicateConsumer));
     assert_eq!(loader.owned(alice, id(1, 0)), Ok(()));
-    assert_eq!(loader.owned(alice, id(1, 0)), Err(GroupCorrupt::DuplicateEntry));
-    assert_eq!(loader.owned(alice, id(9, 0)), Err(GroupCorrupt::UnknownEntry));
+    assert_eq!(loader.owned(alice, id(1, 0)), Err(GroupLoadError::DuplicateEntry));
+    assert_eq!(loader.owned(alice, id(9, 0)), Err(GroupLoadError::UnknownEntry));
     assert_eq!(loader.owned(alice, id(2, 0)), Ok(()));
     let group = loader.finish().unwrap();
     assert_eq!(group.pending(id(1, 0)).map(|pending| pending.delivery_count), Some(3));
@@ -381,7 +381,7 @@ fn loading_a_group() {
 
     let mut loader = GroupLoader::new(StreamId::MIN, None);
     loader.pending(id(1, 0), 0, 1).unwrap();
-    assert_eq!(loader.finish().err(), Some(GroupCorrupt::Unowned));
+    assert_eq!(loader.finish().err(), Some(GroupLoadError::Unowned));
 }
 
 #[test]

@@ -12,7 +12,7 @@
 use crate::defragmenter::Defragmenter;
 use crate::linear::{bucket_of, depth_of, reversed};
 use crate::prefetch::prefetch;
-use crate::types::segments::Segments;
+use crate::types::segments::SegmentedVec;
 
 /// The 1-based ID of a leaf.
 pub(super) type LeafId = u32;
@@ -39,7 +39,7 @@ const _: () = assert!(size_of::<Bucket>() == 64);
 
 #[derive(Clone, Default, Debug)]
 pub(super) struct MemberIndex {
-    buckets: Segments<Bucket, SEGMENT>,
+    buckets: SegmentedVec<Bucket, SEGMENT>,
     len: usize,
     overflows: usize,
 }
@@ -192,7 +192,7 @@ impl MemberIndex {
         self.overflows -= freed;
         self.len -= 1;
         if self.len == 0 {
-            self.buckets = Segments::default();
+            self.buckets = SegmentedVec::default();
         } else if self.bucket_count() > 1 && self.len < self.bucket_count() * MIN_LOAD {
             self.merge();
         }

@@ -15,7 +15,7 @@ use super::leaf::{Leaf, Member};
 use crate::defragmenter::Defragmenter;
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::types::part_with_rank;
-use crate::types::segments::Segments;
+use crate::types::segments::SegmentedVec;
 use std::ops::Range;
 use triomphe::Arc;
 
@@ -96,7 +96,7 @@ struct Branch {
 #[derive(Clone, Default, Debug)]
 pub(super) struct Tree {
     branches: Vec<Branch>,
-    leaves: Leaves,
+    leaves: LeafArena,
     index: MemberIndex,
     len: usize,
 }
@@ -550,14 +550,14 @@ impl Tree {
 // ---- Leaves by ID ----------------------------------------------------------------------------------------
 
 #[derive(Clone, Default, Debug)]
-struct Leaves {
+struct LeafArena {
     /// The leaves, indexed by ID minus one, and shared copy-on-write with clones of the tree.
-    leaves: Segments<Arc<Leaf>, SEGMENT>,
+    leaves: SegmentedVec<Arc<Leaf>, SEGMENT>,
     /// The IDs of removed leaves, for reuse.
     free: Vec<LeafId>,
 }
 
-impl Leaves {
+impl LeafArena {
     #[inline]
     fn get(&self, id: LeafId) -> &Leaf {
         &self.leaves[id as usize - 1]
@@ -580,7 +580,7 @@ impl Leaves {
         let leaf = std::mem::take(self.get_mut(id));
         self.free.push(id);
         if self.free.len() == self.leaves.len() {
-            *self = Leaves::default();
+            *self = LeafArena::default();
         }
         leaf
     }

@@ -15,14 +15,14 @@ mod zset;
 /// Names that every codec imports.
 mod prelude {
     pub(super) use super::Codec;
-    pub(super) use crate::pieces::StreamingBuffer;
+    pub(super) use crate::streaming_buffer::StreamingBuffer;
     pub(super) use crate::rdb::decode::{Decoder, RdbType, Value};
     pub(super) use crate::rdb::format::kind;
     pub(super) use crate::rdb::{Dialect, Encoder, Feature, RdbError};
     pub(super) use std::io::Read;
 }
 
-use super::input::Input;
+use super::input::ChecksumReader;
 use keyspace::ValueType;
 use keyspace::types::Limits;
 use prelude::*;
@@ -63,7 +63,7 @@ pub(crate) trait Codec: ValueType {
     }
 
     /// Reads a supplement, and applies it to the decoded value.
-    fn read_supplement(&mut self, _: &mut Input<impl Read>, _: &Limits) -> Result<(), RdbError> {
+    fn read_supplement(&mut self, _: &mut ChecksumReader<impl Read>, _: &Limits) -> Result<(), RdbError> {
         Ok(())
     }
 

@@ -1,25 +1,25 @@
 //! Assigns a column to each property, and decides whether to read it from the index or from the key.
 
-use crate::aggregate::inputs::{IndexSource, Inputs, KeyInput, KeySource};
-use crate::aggregate::needs::FirstUse;
+use crate::aggregate::inputs::{IndexSource, ColumnSources, KeyColumn, KeySource};
+use crate::aggregate::column_usage::FirstUse;
 use crate::aggregate::syntax::bare;
-use crate::aggregate::table::Column;
+use crate::aggregate::table::ReplyColumn;
 use crate::aggregate::top::SortKey;
 use crate::arguments::{Args, Cursor};
-use crate::definition::{Definition, FieldKind, KeyType, Location};
+use crate::definition::{Definition, FieldKind, KeyType, FieldPath};
 use crate::error::Error;
 use crate::limits;
 use std::collections::BTreeMap;
 
-pub(super) struct Columns<'a> {
+pub(super) struct ColumnResolver<'a> {
     definition: &'a Definition,
     /// Whether the reply shows all matches of a JSON path, as in DIALECT 3 and later. The pipeline still uses only the
     /// first match.
     shows_arrays: bool,
     /// Maps property names to columns, for properties whose values are read from the index in lowercased form.
     normalized: BTreeMap<Vec<u8>, usize>,
-    pub inputs: Inputs,
-    pub list: Vec<Column>,
+    pub inputs: ColumnSources,
+    pub list: Vec<ReplyColumn>,
     by_name: BTreeMap<Vec<u8>, usize>,
     /// Properties that are not schema fields, such as `__key`.
     pub special: BTreeMap<&'a [u8], IndexSource>,
@@ -30,13 +30,13 @@ pub(super) struct Columns<'a> {
     pub collected: usize,
 }
 
-impl<'a> Columns<'a> {
-    pub(super) fn new(definition: &'a Definition, returns_arrays: bool) -> Columns<'a> {
-        Columns {
+impl<'a> ColumnResolver<'a> {
+    pub(super) fn new(definition: &'a Definition, returns_arrays: bool) -> ColumnResolver<'a> {
+        ColumnResolver {
             definition,
             shows_arrays: returns_arrays && definition.key_type() == KeyType::Json,
             normalized: BTreeMap::new(),
-            inputs: Inputs::default(),
+            inputs: ColumnSources::default(),
             list: Vec::new(),
             by_name: BTreeMap::new(),
             special: BTreeMap::from([(&b"__key"[..], IndexSource::Key)]),
@@ -46,7 +46,7 @@ impl<'a> Columns<'a> {
         }
     }
 
-    fn add(&mut self, column: Column) -> Result<usize, Error> {
+    fn add(&mut self, column: ReplyColumn) -> Result<usize, Error> {
         if self.list.len() == limits::PROPERTIES {
             return Err(Error::Limit { what: "properties", limit: limits::PROPERTIES });
         }
@@ -55,16 +55,16 @@ impl<'a> Columns<'a> {
         Ok(self.list.len() - 1)
     }
 
-    pub(super) fn add_from_index(&mut self, column: Column, input: IndexSource) -> Result<usize, Error> {
+    pub(super) fn add_from_index(&mut self, column: ReplyColumn, input: IndexSource) -> Result<usize, Error> {
         self.add(column).inspect(|&column| self.inputs.from_index.push((column, input)))
     }
 
-    pub(super) fn add_from_key(&mut self, column: Column, from: KeySource) -> Result<usize, Error> {
+    pub(super) fn add_from_key(&mut self, column: ReplyColumn, from: KeySource) -> Result<usize, Error> {
         if self.is_grouped {
             return Err(Error::LoadAfterGroups);
         }
         self.add(column).inspect(|&column| {
-            self.inputs.from_key.push(KeyInput { column, from, need: FirstUse::default() })
+            self.inputs.from_key.push(KeyColumn { column, from, need: FirstUse::default() })
         })
     }
 
@@ -72,7 +72,7 @@ impl<'a> Columns<'a> {
     pub(super) fn assign(&mut self, name: &[u8]) -> Result<usize, Error> {
         self.normalized.remove(name);
         let shown = self.list.iter().position(|column| column.name().is_some_and(|own| own == name));
-        let column = shown.map_or_else(|| self.add(Column::Named(name.to_vec())), Ok)?;
+        let column = shown.map_or_else(|| self.add(ReplyColumn::Named(name.to_vec())), Ok)?;
         self.by_name.insert(name.to_vec(), column);
         Ok(column)
     }
@@ -97,7 +97,7 @@ impl<'a> Columns<'a> {
             return Err(Error::LoadAfterGroups);
         }
         if let Some(column) = self.normalized.remove(name) {
-            self.list[column] = Column::Hidden;
+            self.list[column] = ReplyColumn::Hidden;
             self.by_name.remove(name);
         }
         if self.by_name.contains_key(name) {
@@ -112,13 +112,13 @@ impl<'a> Columns<'a> {
         for name in self.normalized.clone().into_keys() {
             self.load(&name, &name)?;
         }
-        self.add_from_key(Column::Pairs, KeySource::All).map(drop)
+        self.add_from_key(ReplyColumn::Pairs, KeySource::All).map(drop)
     }
 
     /// Adds a column that is read from the document. With `wants_original`, a SORTABLE field is read from the index
     /// only if the index stores it unmodified.
     fn add_input(&mut self, identifier: &[u8], name: &[u8], wants_original: bool) -> Result<usize, Error> {
-        let column = Column::Named(name.to_vec());
+        let column = ReplyColumn::Named(name.to_vec());
         let key_type = self.definition.key_type();
         if let Some(&input) = self.special.get(identifier) {
             return self.add_from_index(column, input);
@@ -139,19 +139,19 @@ impl<'a> Columns<'a> {
                 }
                 (field.location.clone(), field.kind == FieldKind::Numeric)
             }
-            None => match Location::parse(identifier, key_type) {
+            None => match FieldPath::parse(identifier, key_type) {
                 Ok(location) if key_type == KeyType::Hash || identifier.starts_with(b"$") => {
                     (location, false)
                 }
                 // An invalid path yields no value, like a missing field.
-                _ => (Location { identifier: Vec::new(), path: None }, false),
+                _ => (FieldPath { identifier: Vec::new(), path: None }, false),
             },
         };
         if !self.shows_arrays {
             return self.add_from_key(column, KeySource::Field { location, is_numeric });
         }
         self.add_from_key(column, KeySource::Matches(location.clone()))?;
-        let first = self.add_from_key(Column::Hidden, KeySource::Field { location, is_numeric })?;
+        let first = self.add_from_key(ReplyColumn::Hidden, KeySource::Field { location, is_numeric })?;
         self.by_name.insert(name.to_vec(), first);
         Ok(first)
     }
@@ -163,7 +163,7 @@ impl<'a> Columns<'a> {
             if self.by_name.contains_key(&name) {
                 return Err(Error::DuplicateProperty((&name).into()));
             }
-            self.add(Column::Named(name))?;
+            self.add(ReplyColumn::Named(name))?;
         }
         Ok(())
     }

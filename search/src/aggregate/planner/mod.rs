@@ -4,30 +4,30 @@
 mod columns;
 mod reduce;
 
-use super::groups::Grouping;
+use super::groups::GroupByClause;
 use super::inputs::{IndexSource, KeySource};
-use super::stage::{Stage, StageEnd, Step};
+use super::stage::{Stage, TerminalStep, Step};
 use super::syntax::{AggregateArgs, Clause, ReduceClause, alias, bare};
-use super::table::Column;
-use super::top::{Selection, SortKey};
-use super::{Aggregation, needs};
+use super::table::ReplyColumn;
+use super::top::{SortAndLimit, SortKey};
+use super::{Aggregation, column_usage};
 use crate::arguments::{Args, Cursor};
 use crate::definition::Definition;
 use crate::error::Error;
-use crate::expression::{Expression, Name, Operand, Value};
+use crate::expression::{Expression, UnresolvedName, Operand, Value};
 use crate::limits;
 use crate::node_options::check_limit;
 use crate::options::Options;
 use crate::request::Request;
 use crate::scoring::Scorer;
-use columns::Columns;
+use columns::ColumnResolver;
 use std::collections::BTreeMap;
 
 /// The number of rows that FT.HYBRID and SORTBY return when there is no MAX, LIMIT or cursor.
 const DEFAULT_LIMIT: usize = 10;
 
 struct Planner<'a> {
-    columns: Columns<'a>,
+    columns: ColumnResolver<'a>,
     parameters: BTreeMap<&'a [u8], &'a [u8]>,
     /// The total size in bytes of the expressions parsed so far, including the values of their parameters.
     expression_bytes: usize,
@@ -42,7 +42,7 @@ pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Re
     let syntax = &syntax;
     let request = Request::parse(definition, &syntax.search)?;
     let mut planner = Planner {
-        columns: Columns::new(definition, request.returns_arrays),
+        columns: ColumnResolver::new(definition, request.returns_arrays),
         parameters: Options::parse(definition, &syntax.search[1..])?.context.parameters,
         expression_bytes: 0,
         max_results: request.node.max_results.unwrap_or(usize::MAX),
@@ -69,13 +69,13 @@ pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Re
         planner.limit(0, usize::MAX)?;
     }
     planner.set_widths();
-    let Planner { columns: Columns { mut inputs, list: columns, .. }, stages, .. } = planner;
+    let Planner { columns: ColumnResolver { mut inputs, list: columns, .. }, stages, .. } = planner;
     inputs.fields = request.fields(definition);
     inputs
-        .schedule(&needs::of_columns(&stages, |column| !matches!(columns.get(column), Some(Column::Hidden))));
+        .schedule(&column_usage::of_columns(&stages, |column| !matches!(columns.get(column), Some(ReplyColumn::Hidden))));
     let args_for_keys = (syntax.cursor.is_some() && has_independent_rows && !inputs.from_key.is_empty())
         .then(|| syntax.search.iter().copied().chain([&b"LOAD"[..], b"1", b"__key"]).collect());
-    let is_counted = syntax.is_counted || matches!(stages[0].end, StageEnd::Select(Selection { end: 0, .. }));
+    let is_counted = syntax.is_counted || matches!(stages[0].end, TerminalStep::Select(SortAndLimit { end: 0, .. }));
     let mut whole = Aggregation {
         request,
         inputs,
@@ -144,8 +144,8 @@ impl<'a> Planner<'a> {
     }
 
     fn sort_by(&mut self, input: IndexSource, end: usize) -> Result<(), Error> {
-        let column = self.columns.add_from_index(Column::Hidden, input)?;
-        self.end_stage(StageEnd::Select(Selection::first(
+        let column = self.columns.add_from_index(ReplyColumn::Hidden, input)?;
+        self.end_stage(TerminalStep::Select(SortAndLimit::first(
             end,
             vec![SortKey { column, is_descending: false }],
         )))
@@ -181,11 +181,11 @@ impl<'a> Planner<'a> {
     fn expression(&mut self, text: &[u8]) -> Result<Expression, Error> {
         self.count_bytes(text)?;
         Expression::parse(text, &mut |name| match name {
-            Name::Property(name) => self.columns.find(name).map(Operand::Column),
-            Name::MatchedTerms => {
-                self.columns.add_from_key(Column::Hidden, KeySource::MatchedTerms).map(Operand::Column)
+            UnresolvedName::Property(name) => self.columns.find(name).map(Operand::Column),
+            UnresolvedName::MatchedTerms => {
+                self.columns.add_from_key(ReplyColumn::Hidden, KeySource::MatchedTerms).map(Operand::Column)
             }
-            Name::Parameter(name) => {
+            UnresolvedName::Parameter(name) => {
                 let value = *self.parameters.get(name).ok_or_else(|| Error::NoParameter(name.into()))?;
                 self.count_bytes(value).map(|()| Operand::Constant(Value::Text(value.to_vec())))
             }
@@ -207,14 +207,14 @@ impl<'a> Planner<'a> {
             return Err(Error::Limit { what: "reducers", limit: limits::REDUCERS });
         }
         let keys = keys.iter().map(|key| bare(key));
-        let grouping = Grouping {
+        let grouping = GroupByClause {
             keys: keys.clone().map(|key| self.columns.find(key)).collect::<Result<_, _>>()?,
             reducers: reducers
                 .iter()
                 .map(|reduce| reduce.plan(&mut self.columns))
                 .collect::<Result<_, _>>()?,
         };
-        self.end_stage(StageEnd::Group(grouping))?;
+        self.end_stage(TerminalStep::Group(grouping))?;
         self.set_widths();
         self.columns.group(keys.map(Vec::from).chain(reducers.iter().map(ReduceClause::property)))
     }
@@ -224,28 +224,28 @@ impl<'a> Planner<'a> {
         match &mut self.stages[..] {
             // A LIMIT on unordered rows is free to choose which rows it keeps, so fold this sort into the preceding
             // LIMIT and keep the top rows.
-            [Stage { end: StageEnd::Select(limit), .. }]
-            | [.., Stage { end: StageEnd::Group(_), .. }, Stage { end: StageEnd::Select(limit), .. }]
+            [Stage { end: TerminalStep::Select(limit), .. }]
+            | [.., Stage { end: TerminalStep::Group(_), .. }, Stage { end: TerminalStep::Select(limit), .. }]
                 if limit.keys.is_empty() && self.steps.is_empty() =>
             {
                 (limit.keys, limit.end) = (keys, limit.end.min(limit.start.saturating_add(max)));
                 Ok(())
             }
-            _ => self.end_stage(StageEnd::Select(Selection::first(max, keys))),
+            _ => self.end_stage(TerminalStep::Select(SortAndLimit::first(max, keys))),
         }
     }
 
     fn limit(&mut self, start: usize, end: usize) -> Result<(), Error> {
         // Push the limit down into the previous stage, unless a FILTER in between may drop rows.
-        if let Some(Stage { end: StageEnd::Select(before), .. }) = self.stages.last_mut()
+        if let Some(Stage { end: TerminalStep::Select(before), .. }) = self.stages.last_mut()
             && !self.steps.iter().any(|step| matches!(step, Step::Filter(_)))
         {
             before.end = before.end.min(before.start.saturating_add(end));
         }
-        self.end_stage(StageEnd::Select(Selection { start, ..Selection::first(end, Vec::new()) }))
+        self.end_stage(TerminalStep::Select(SortAndLimit { start, ..SortAndLimit::first(end, Vec::new()) }))
     }
 
-    fn end_stage(&mut self, end: StageEnd) -> Result<(), Error> {
+    fn end_stage(&mut self, end: TerminalStep) -> Result<(), Error> {
         if self.stages.len() == limits::STAGES {
             return Err(Error::Limit { what: "steps with GROUPBY, SORTBY or LIMIT", limit: limits::STAGES });
         }

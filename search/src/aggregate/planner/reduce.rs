@@ -1,10 +1,10 @@
 //! Parses the arguments of a REDUCE clause.
 
-use super::columns::Columns;
+use super::columns::ColumnResolver;
 use crate::aggregate::reducers::{PickOutput, Reducer};
 use crate::aggregate::syntax::{ReduceClause, bare};
-use crate::aggregate::table::Column;
-use crate::aggregate::top::{Selection, SortKey};
+use crate::aggregate::table::ReplyColumn;
+use crate::aggregate::top::{SortAndLimit, SortKey};
 use crate::arguments::{Cursor, keyword};
 use crate::error::Error;
 use crate::limits;
@@ -21,7 +21,7 @@ impl ReduceClause<'_> {
         })
     }
 
-    pub(super) fn plan(&self, columns: &mut Columns<'_>) -> Result<Reducer, Error> {
+    pub(super) fn plan(&self, columns: &mut ColumnResolver<'_>) -> Result<Reducer, Error> {
         let mut cursor = Cursor(self.args);
         let mut column = || columns.find(bare(cursor.value("REDUCE")?));
         let reducer = match keyword(self.function).as_str() {
@@ -37,7 +37,7 @@ impl ReduceClause<'_> {
             "TOLIST" => Reducer::List(column()?),
             "RANDOM_SAMPLE" => Reducer::Pick {
                 columns: vec![column()?],
-                selection: Selection::first(
+                selection: SortAndLimit::first(
                     cursor.count("RANDOM_SAMPLE")?,
                     vec![SortKey { column: 1, is_descending: false }],
                 ),
@@ -47,7 +47,7 @@ impl ReduceClause<'_> {
                 let value = column()?;
                 let by =
                     if cursor.0.len() > 1 && cursor.flag("BY") { std::mem::take(&mut cursor.0) } else { &[] };
-                pick(vec![value], Selection::first(1, columns.sort_keys(by)?), PickOutput::FirstValue)
+                pick(vec![value], SortAndLimit::first(1, columns.sort_keys(by)?), PickOutput::FirstValue)
             }
             "COLLECT" => collect(&mut cursor, columns)?,
             _ => return Err(Error::UnknownReducer(self.function.into())),
@@ -57,20 +57,20 @@ impl ReduceClause<'_> {
 }
 
 /// Creates a [`Reducer::Pick`], appending the sort columns to the picked columns.
-fn pick(mut columns: Vec<usize>, mut selection: Selection, shape: PickOutput) -> Reducer {
+fn pick(mut columns: Vec<usize>, mut selection: SortAndLimit, shape: PickOutput) -> Reducer {
     for key in &mut selection.keys {
         columns.push(std::mem::replace(&mut key.column, columns.len()));
     }
     Reducer::Pick { columns, selection, shape }
 }
 
-fn collect(cursor: &mut Cursor<'_>, columns: &mut Columns<'_>) -> Result<Reducer, Error> {
+fn collect(cursor: &mut Cursor<'_>, columns: &mut ColumnResolver<'_>) -> Result<Reducer, Error> {
     if !cursor.flag("FIELDS") {
         return Err(Error::MissingArgument("FIELDS"));
     }
     let mut seen = BTreeSet::new();
     let names: Vec<Vec<u8>> = match (!cursor.flag("*")).then(|| cursor.list("FIELDS")).transpose()? {
-        None | Some([b"*"]) => columns.list.iter().filter_map(Column::name).cloned().collect(),
+        None | Some([b"*"]) => columns.list.iter().filter_map(ReplyColumn::name).cloned().collect(),
         Some(names) => {
             names.iter().map(|name| bare(name)).filter(|&name| seen.insert(name)).map(Vec::from).collect()
         }
@@ -83,7 +83,7 @@ fn collect(cursor: &mut Cursor<'_>, columns: &mut Columns<'_>) -> Result<Reducer
         return Err(Error::Limit { what: "fields in COLLECT", limit: limits::PROPERTIES });
     }
     let picked = names.iter().map(|name| columns.find(name)).collect::<Result<_, _>>()?;
-    let mut selection = Selection::first(usize::MAX, Vec::new());
+    let mut selection = SortAndLimit::first(usize::MAX, Vec::new());
     while let Some(option) = cursor.next() {
         match keyword(option).as_str() {
             "DISTINCT" => selection.distinct_columns = Some(names.len()),

@@ -4,8 +4,8 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::common::score;
 use crate::exec::permissions::database_scope;
-use acl::{DatabaseScope, Databases, Rules, Selector, User, explain};
-use command_table::secrets::{self, Secrets};
+use acl::{DatabaseScope, AllowedDatabases, Rules, Selector, User, explain};
+use command_table::secrets::{self, SecretArgs};
 use command_table::{Acl, Command, table};
 use protocol::ArgVec;
 use protocol::number::parse_i64;
@@ -55,7 +55,7 @@ fn acl_getuser(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let limits: Vec<String> = rules.limits.rules().collect();
     // Redis has no `databases` field, so when identifying as Redis, show it only if a rule restricts databases.
     let shows_databases = cx.settings.identity == Identity::Valkey
-        || rules.selectors().any(|selector| selector.databases != Databases::All);
+        || rules.selectors().any(|selector| selector.databases != AllowedDatabases::All);
     let has_roles = !rules.role_names.is_empty();
     cx.reply.map(6 + usize::from(has_roles) + usize::from(shows_databases) + usize::from(!limits.is_empty()));
     let flags = rules.flags();
@@ -378,7 +378,7 @@ const ACL: &[CommandSpec] = &[
         flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL | EXCLUSIVE),
         acl_deluser,
     )
-    .secrets(Secrets::UserNames)
+    .secrets(SecretArgs::UserNames)
     .since("6.0.0")
     .summary("Deletes users and closes their connections.")
     .complexity("O(N) for N connections, which are searched for those users.")
@@ -399,7 +399,7 @@ const ACL: &[CommandSpec] = &[
         flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL | CHANGES_NOTHING),
         acl_dryrun,
     )
-    .secrets(Secrets::At(|argv| secrets::of_inner(argv, 3)))
+    .secrets(SecretArgs::At(|argv| secrets::of_inner(argv, 3)))
     .since("7.0.0")
     .summary("Checks whether a user may run a command, without running it.")
     .complexity("O(K*R) for K keys or channels in the command and R rules of the user.")
@@ -425,7 +425,7 @@ const ACL: &[CommandSpec] = &[
         flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL | CHANGES_NOTHING),
         acl_getuser,
     )
-    .secrets(Secrets::At(|argv| secrets::all_from(argv, 2)))
+    .secrets(SecretArgs::At(|argv| secrets::all_from(argv, 2)))
     .since("6.0.0")
     .summary("Returns the rules of a user.")
     .complexity("O(R) for R rules.")
@@ -470,7 +470,7 @@ const ACL: &[CommandSpec] = &[
     .since("9.2.0")
     .summary("Creates or changes a role.")
     .complexity("O(R) for R rules.")
-    .secrets(Secrets::UserRules)
+    .secrets(SecretArgs::UserRules)
     .syntax("rolename [rule...]")
     .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server(
@@ -479,7 +479,7 @@ const ACL: &[CommandSpec] = &[
         flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL | EXCLUSIVE),
         acl_setuser,
     )
-    .secrets(Secrets::UserRules)
+    .secrets(SecretArgs::UserRules)
     .since("6.0.0")
     .summary("Creates or changes a user.")
     .complexity("O(R) for R rules.")

@@ -5,7 +5,7 @@ pub(crate) mod search;
 
 use crate::common::help::help;
 use crate::common::prelude::*;
-use command_table::secrets::Secrets;
+use command_table::secrets::SecretArgs;
 use config::{Access, PARAMS, bytes_of, row_of, text_of};
 use node::Server;
 use parking_lot::Mutex;
@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
-use threads::Loading;
+use threads::LoadingMode;
 
 fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut seen = HashSet::new();
@@ -138,7 +138,7 @@ fn rows_to_set<'a>(cx: &Cx<'_>, mut args: Args<'a>) -> Result<Vec<Assignment<'a>
         if flags.protected && !is_allowed(cx, cx.settings.enable_protected_configs) {
             return Err(failed(name, "can't set protected config"));
         }
-        if flags.not_while_loading && cx.batch.loading != Loading::No {
+        if flags.not_while_loading && cx.batch.loading != LoadingMode::No {
             return Err(os::identity::naming_server(ReplyError::LOADING));
         }
         // Detect duplicates by name rather than by parameter: as in Redis, one command may set a parameter under both
@@ -239,7 +239,7 @@ const CONFIG: &[CommandSpec] = &[
         .complexity("O(P*D) for P patterns and D directives.")
         .syntax("parameter..."),
     row::server("set", -4, flags!(ADMIN | NOSCRIPT | LOADING | STALE | EXCLUSIVE), config_set)
-        .secrets(Secrets::At(sensitive_values))
+        .secrets(SecretArgs::At(sensitive_values))
         .since("2.0.0")
         .summary("Changes directives atomically.")
         .complexity("O(N) for N directives, plus the work that a change triggers.")

@@ -5,7 +5,7 @@ use crate::common::digest::Digest;
 use crate::common::prelude::Identity;
 use crate::common::type_commands::TypeCommands;
 use keyspace::table::Item;
-use keyspace::types::content::Content;
+use keyspace::types::content::ContentItem;
 use keyspace::types::number::shortest_double_text;
 use keyspace::{Entry, Keyspace, ValueRef, with_type};
 use os::identity;
@@ -26,15 +26,15 @@ impl Digest {
 
     /// Mixes one part of a value, such as a list element or hash field, into the digest. Unlike Redis and Valkey, Balas
     /// includes the contents of JSON documents and Bloom filters.
-    fn add(&mut self, item: Content<'_>) {
+    fn add(&mut self, item: ContentItem<'_>) {
         match item {
-            Content::String(bytes) | Content::Bytes(bytes) => self.mix(bytes),
-            Content::ListElement(element) => self.mix(&element.to_text()),
-            Content::Member { name, .. } => self.xor(&name.to_text()),
-            Content::ScoredMember { name, score } => {
+            ContentItem::String(bytes) | ContentItem::Bytes(bytes) => self.mix(bytes),
+            ContentItem::ListElement(element) => self.mix(&element.to_text()),
+            ContentItem::Member { name, .. } => self.xor(&name.to_text()),
+            ContentItem::ScoredMember { name, score } => {
                 self.xor(&Digest::of_pair(&name.to_text(), &shortest_double_text(score)).0);
             }
-            Content::Field(field) => {
+            ContentItem::Field(field) => {
                 let mut pair = Digest::of_pair(&field.name.to_text(), &field.value.to_text());
                 // Match the server that Balas identifies as: Redis hashes whether a field has a TTL, while Valkey
                 // ignores field TTLs.
@@ -43,14 +43,14 @@ impl Digest {
                 }
                 self.xor(&pair.0);
             }
-            Content::StreamEntry(entry) => {
+            ContentItem::StreamEntry(entry) => {
                 self.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
                 for (field, value) in entry.fields() {
                     self.mix(&field.to_text());
                     self.mix(&value.to_text());
                 }
             }
-            Content::Json(document) => self.mix(&document.to_text()),
+            ContentItem::Json(document) => self.mix(&document.to_text()),
         }
     }
 }

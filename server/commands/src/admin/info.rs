@@ -3,7 +3,7 @@
 mod text;
 
 use crate::exec::Cx;
-use crate::metrics::{Reader, Source, clients, cluster, commands, keyspace, memory, migration, persistence};
+use crate::metrics::{RequesterKind, MetricsContext, clients, cluster, commands, keyspace, memory, migration, persistence};
 use crate::metrics::{history, replication, search, sentinel, server, setup, stats, tls, users};
 use protocol::ReplyError;
 use session::SessionFlags;
@@ -29,7 +29,7 @@ struct Section {
     write: SectionWriter,
 }
 
-type SectionWriter = fn(&mut InfoWriter, &Source<'_>);
+type SectionWriter = fn(&mut InfoWriter, &MetricsContext<'_>);
 
 const fn section(
     names: &'static [&'static str],
@@ -91,8 +91,8 @@ pub(super) fn info<'a>(
     if SECTIONS.iter().filter(is_shown).any(|section| section.names[0] == "keyspace") {
         cx.stop_other_threads()?;
     }
-    let reader = if cx.session.is(SessionFlags::SENTINEL) { Reader::Sentinel } else { Reader::Client };
-    let source = Source {
+    let reader = if cx.session.is(SessionFlags::SENTINEL) { RequesterKind::Sentinel } else { RequesterKind::Client };
+    let source = MetricsContext {
         server: cx.server,
         settings: cx.settings,
         now_ms: cx.real_ms(),

@@ -5,7 +5,7 @@ pub(crate) mod syntax;
 
 use crate::common::help::help;
 use crate::common::prelude::*;
-use command_table::secrets::{self, Secrets};
+use command_table::secrets::{self, SecretArgs};
 use command_table::{Acl, BeginSearch, Command, FindKeys, Flags, KeyFlags, table};
 use protocol::{ArgVec, Module, Reply, Resp, glob};
 use std::sync::OnceLock;
@@ -343,14 +343,14 @@ const COMMAND: &[CommandSpec] = &[
         .tips(&[Tip::NondeterministicOrder]),
     row::server("getkeys", -3, flags!(LOADING | STALE | SENTINEL), command_getkeys)
         .acl(acl!(CONNECTION))
-        .secrets(Secrets::At(|argv| secrets::of_inner(argv, 2)))
+        .secrets(SecretArgs::At(|argv| secrets::of_inner(argv, 2)))
         .since("2.8.13")
         .summary("Returns the keys in a command line.")
         .complexity("O(N) for N arguments.")
         .syntax("command [arg...]"),
     row::server("getkeysandflags", -3, flags!(LOADING | STALE | SENTINEL), command_getkeysandflags)
         .acl(acl!(CONNECTION))
-        .secrets(Secrets::At(|argv| secrets::of_inner(argv, 2)))
+        .secrets(SecretArgs::At(|argv| secrets::of_inner(argv, 2)))
         .since("7.0.0")
         .summary("Returns the keys in a command line, with their access flags.")
         .complexity("O(N) for N arguments.")

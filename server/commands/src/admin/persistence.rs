@@ -1,7 +1,7 @@
 //! SAVE, BGSAVE and BGREWRITEAOF.
 
 use crate::common::prelude::*;
-use session::Wait;
+use session::WaitCondition;
 
 fn save(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     if cx.server.disk.saves().is_saving() {
@@ -46,7 +46,7 @@ fn bgsave(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if begins_later {
         cx.reply.simple("Background saving started");
     } else {
-        cx.wait = Some(Wait::Snapshot { taken });
+        cx.wait = Some(WaitCondition::Snapshot { taken });
     }
     Ok(())
 }

@@ -3,12 +3,12 @@
 use crate::common::deadline;
 use crate::common::prelude::*;
 use os::log;
-use persistence::{Dialect, Fork};
+use persistence::{Dialect, ServerFamily};
 use protocol::number::{parse_i64, parse_u64};
 use replication::{FailoverPlan, Master, Replication};
-use session::{AofRequirement, ClientView, ConnRequest, ReplicaHandshake, Wait};
+use session::{AofRequirement, ClientView, ConnRequest, ReplicaHandshake, WaitCondition};
 use std::sync::atomic::Ordering;
-use threads::Loading;
+use threads::LoadingMode;
 
 fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.settings.cluster_enabled {
@@ -349,7 +349,7 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             reply = replication::CAPABLE_REPLY;
         } else if is("version") {
             let unknown = || ReplyError::new([b"ERR Unrecognized version format: ", value].concat());
-            handshake.dialect = Some(Dialect::of_server(Fork::Valkey, value).ok_or_else(unknown)?);
+            handshake.dialect = Some(Dialect::of_server(ServerFamily::Valkey, value).ok_or_else(unknown)?);
         } else if is("capa") {
             capability(handshake, value);
         } else if is("rdb-only") {
@@ -370,7 +370,7 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
     let address = replication::replica_label(cx.session.replica(), cx.session.peer());
     cx.server.replication.watched().inspect(|watched| _ = watched.server_waits(&address));
-    if cx.batch.loading != Loading::No {
+    if cx.batch.loading != LoadingMode::No {
         return Err(ReplyError::LOADING);
     }
     check_can_sync(cx)?;
@@ -396,7 +396,7 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     if cx.exclusive.is_none() {
         return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
-    if cx.batch.loading != Loading::No {
+    if cx.batch.loading != LoadingMode::No {
         return Err(ReplyError::LOADING);
     }
     if server.data.is_replica() {
@@ -520,7 +520,7 @@ fn wait_for_replicas(
         cx.server.replication.request_acks();
     }
     let offset = cx.session.last_write_offset();
-    cx.wait = Some(Wait::Replicas {
+    cx.wait = Some(WaitCondition::Replicas {
         replicas: replicas.max(0) as usize,
         offset,
         deadline_ms,

@@ -9,8 +9,8 @@ use os::log;
 use protocol::number::parse_i64;
 use protocol::{Reply, glob};
 use sentinel::{
-    Address, CommandError, Fields, GlobalOptions, MasterConf, PendingScript, SimulatedFailures,
-    UnresolvedMaster,
+    Address, CommandError, InstanceFields, GlobalOptions, MasterConf, PendingScript, SimulatedFailures,
+    UnresolvedMasterError,
 };
 
 fn sentinel<'a>(cx: &Cx<'a>) -> &'a Sentinel {
@@ -33,7 +33,7 @@ fn reply_saved(cx: &mut Cx<'_>, saved: Result<(), ConfigSaveError>) -> HandlerRe
     Ok(())
 }
 
-fn reply_fields(reply: &mut Reply<'_>, fields: &Fields) {
+fn reply_fields(reply: &mut Reply<'_>, fields: &InstanceFields) {
     reply.map(fields.len());
     for (name, value) in fields {
         reply.text(name);
@@ -41,7 +41,7 @@ fn reply_fields(reply: &mut Reply<'_>, fields: &Fields) {
     }
 }
 
-fn reply_instances(cx: &mut Cx<'_>, instances: &[Fields]) -> HandlerResult {
+fn reply_instances(cx: &mut Cx<'_>, instances: &[InstanceFields]) -> HandlerResult {
     cx.reply.array(instances.len());
     instances.iter().for_each(|fields| reply_fields(&mut cx.reply, fields));
     Ok(())
@@ -294,7 +294,7 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             log::configure(&config.settings());
         })
     });
-    result.map_err(|UnresolvedMaster| {
+    result.map_err(|UnresolvedMasterError| {
         ReplyError::fixed("ERR resolve-hostnames cannot be disabled while a master's hostname is unresolved")
     })?;
     reply_saved(cx, saved)

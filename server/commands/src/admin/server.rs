@@ -4,7 +4,7 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use config::{Access, bytes_of};
 use os::{SaveMode, ShutdownOptions, data_clock, identity};
-use session::Wait;
+use session::WaitCondition;
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = crate::admin::info::info(cx, args.argv().tail(1).iter())?;
@@ -81,7 +81,7 @@ fn shutdown(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(cx.server.data.busy().refusal());
     }
     cx.server.shutdown.ask(how, Some(cx.session.id()));
-    cx.wait = Some(Wait::SHUTDOWN);
+    cx.wait = Some(WaitCondition::SHUTDOWN);
     Ok(())
 }
 

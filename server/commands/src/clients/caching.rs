@@ -1,7 +1,7 @@
 //! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: invalidation messages for clients that cache keys.
 
 use crate::common::prelude::*;
-use session::{TrackingOpt, TrackingOptions};
+use session::{CachingMode, TrackingOptions};
 
 /// Reads the options of CLIENT TRACKING. Also returns the values of PREFIX, and whether both OPTIN and OPTOUT were given.
 fn parse<'a>(
@@ -21,9 +21,9 @@ fn parse<'a>(
         } else if args.flag("BCAST") {
             options.is_broadcast = true;
         } else if args.flag("OPTIN") {
-            has_both |= options.opt.replace(TrackingOpt::In) == Some(TrackingOpt::Out);
+            has_both |= options.opt.replace(CachingMode::In) == Some(CachingMode::Out);
         } else if args.flag("OPTOUT") {
-            has_both |= options.opt.replace(TrackingOpt::Out) == Some(TrackingOpt::In);
+            has_both |= options.opt.replace(CachingMode::Out) == Some(CachingMode::In);
         } else if args.flag("NOLOOP") {
             options.no_loop = true;
         } else if has_value && args.flag("PREFIX") {
@@ -120,13 +120,13 @@ fn caching(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         ));
     };
     if args.flag("YES") {
-        if options.opt != Some(TrackingOpt::In) {
+        if options.opt != Some(CachingMode::In) {
             return Err(ReplyError::fixed(
                 "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
             ));
         }
     } else if args.flag("NO") {
-        if options.opt != Some(TrackingOpt::Out) {
+        if options.opt != Some(CachingMode::Out) {
             return Err(ReplyError::fixed(
                 "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
             ));
@@ -152,10 +152,10 @@ fn trackinginfo(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         ("on", options.is_some()),
         ("off", options.is_none()),
         ("bcast", has(|w| w.is_broadcast)),
-        ("optin", has(|w| w.opt == Some(TrackingOpt::In))),
-        ("caching-yes", has(|w| w.opt == Some(TrackingOpt::In) && w.caching)),
-        ("optout", has(|w| w.opt == Some(TrackingOpt::Out))),
-        ("caching-no", has(|w| w.opt == Some(TrackingOpt::Out) && w.caching)),
+        ("optin", has(|w| w.opt == Some(CachingMode::In))),
+        ("caching-yes", has(|w| w.opt == Some(CachingMode::In) && w.caching)),
+        ("optout", has(|w| w.opt == Some(CachingMode::Out))),
+        ("caching-no", has(|w| w.opt == Some(CachingMode::Out) && w.caching)),
         ("noloop", has(|w| w.no_loop)),
         ("broken_redirect", has(|w| w.is_redirect_broken)),
     ];

@@ -5,7 +5,7 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use os::clock;
 use protocol::number::parse_i64;
-use session::{ClientMode, Conn, HoldOwner, Mail, PauseScope, ReplyMode, Wait};
+use session::{ClientMode, Conn, HoldOwner, Mail, PauseScope, ReplyMode, WaitCondition};
 use store::error_reply;
 
 fn client_id(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -156,7 +156,7 @@ fn client_unblock(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn stop_waiting_for_replicas(conn: &mut Conn, error: Option<&ReplyError>, post: impl Fn(Mail)) -> bool {
     let client = conn.session().id();
-    let Some(Wait::Replicas { deadline_ms, .. }) = conn.wait() else { return false };
+    let Some(WaitCondition::Replicas { deadline_ms, .. }) = conn.wait() else { return false };
     if deadline_ms == Some(0) {
         // A deadline of 0 means that the client has already been unblocked.
         return false;

@@ -3,8 +3,8 @@
 use super::client::{check_name, set_name};
 use crate::common::prelude::*;
 use crate::exec::permissions::{WrongPassword, check_password};
-use acl::{Context, Hash};
-use command_table::secrets::{self, Secrets};
+use acl::{Context, PasswordHash};
+use command_table::secrets::{self, SecretArgs};
 use config::Identity;
 use protocol::{Argv, Resp};
 use session::{ClientMode, ConnRequest};
@@ -71,7 +71,7 @@ fn auth(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// Logs the client in, for AUTH and HELLO.
 fn authenticate(cx: &mut Cx<'_>, argv: Argv<'_>, name: &[u8], password: &[u8]) -> HandlerResult {
     let context = if cx.in_transaction { Context::Multi } else { Context::Toplevel };
-    let password = &Hash::of(password);
+    let password = &PasswordHash::of(password);
     let user = match check_password(cx.server, cx.session, argv, (name, password), context) {
         Ok(user) => user,
         Err(WrongPassword { delay_ms }) => {
@@ -239,7 +239,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         hello,
     )
     // Search from argument 1, to redact the password even if the protocol version was omitted by mistake.
-    .secrets(Secrets::At(|argv| secrets::after_words(argv, 1, &[("AUTH", 2)])))
+    .secrets(SecretArgs::At(|argv| secrets::after_words(argv, 1, &[("AUTH", 2)])))
     .since("6.0.0")
     .summary("Selects the protocol version, and optionally authenticates.")
     .complexity("O(1)")
@@ -250,7 +250,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | SENTINEL | ALLOW_BUSY),
         auth,
     )
-    .secrets(Secrets::At(|argv| secrets::all_from(argv, 1)))
+    .secrets(SecretArgs::At(|argv| secrets::all_from(argv, 1)))
     .since("1.0.0")
     .summary("Authenticates as the named user, or as the default user.")
     .complexity("O(P) for P passwords of the user.")

@@ -6,7 +6,7 @@ use crate::exec::{call, needs_exclusive, permissions};
 use acl::Context;
 use command_table::Flags;
 use os::clock;
-use session::{Multi, QueuedCommand};
+use session::{MultiState, QueuedCommand};
 
 fn multi(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     if cx.session.multi().is_some() {
@@ -50,7 +50,7 @@ fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Runs the queued commands with the slots of all their keys locked, and logs their writes as a single transaction.
-fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
+fn run(cx: &mut Cx<'_>, multi: &mut MultiState) -> HandlerResult {
     if multi.aborted() {
         cx.server.data.unwatch(cx.session);
         return Err(ReplyError::EXEC_ABORT);

@@ -9,9 +9,9 @@ use super::{
 };
 use command_table::{Command, Flags, SlotTarget, table};
 use node::{Server, ServiceLevel};
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
-use scripting::Scripts;
+use scripting::ScriptingState;
 use session::{Gate, PauseScope, Session, SessionFlags};
 use std::cell::Cell;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -29,7 +29,7 @@ pub(super) struct ResolvedCommand {
 
 impl ResolvedCommand {
     #[inline(always)]
-    fn new(scripts: &Scripts, command: &'static Command, invocation: &Invocation<'_>) -> ResolvedCommand {
+    fn new(scripts: &ScriptingState, command: &'static Command, invocation: &Invocation<'_>) -> ResolvedCommand {
         let argv = invocation.argv;
         let target = match command {
             c if c.one_key_first => SlotTarget::One(invocation.slot.unwrap_or_else(|| Slot::of(argv.get(1)))),
@@ -307,7 +307,7 @@ pub(super) fn pause(batch: &Batch, session: &Session, found: &ResolvedCommand) -
 }
 
 #[cold]
-fn held_too_long(wait: RestartWait) -> ReplyError {
+fn held_too_long(wait: RestartWaitReason) -> ReplyError {
     ReplyError::new(format!(
         "TRYAGAIN This server {}. To end the wait, run 'balas sentinel recover', or REPLICAOF NO ONE if it has left its \
          Sentinels",
@@ -334,7 +334,7 @@ fn runs_script(session: &Session, command: &Command) -> bool {
 }
 
 /// Whether a command, or the transaction that it runs, calls a function whose library keeps state between calls.
-fn calls_library_with_state(scripts: &Scripts, session: &Session, command: &Command, argv: Argv<'_>) -> bool {
+fn calls_library_with_state(scripts: &ScriptingState, session: &Session, command: &Command, argv: Argv<'_>) -> bool {
     let calls = |command: &Command, argv: Argv<'_>| {
         command.has(Flags::RUNS_FUNCTION)
             && scripts.libraries.find(argv.get(1)).is_some_and(|(library, _)| library.keeps_state)

@@ -10,7 +10,7 @@ use session::{PauseScope, Session, SessionFlags};
 use std::cell::OnceCell;
 use std::sync::Arc;
 use store::{AccessClock, LookupRules};
-use threads::Loading;
+use threads::LoadingMode;
 
 bitflags::bitflags! {
     /// The states of the server in which it refuses some commands.
@@ -48,7 +48,7 @@ pub struct Batch {
     /// The cluster's slot routing table, or `None` outside cluster mode.
     pub routing: Option<Arc<Routing>>,
     pub role_is_replica: bool,
-    pub loading: Loading,
+    pub loading: LoadingMode,
     pub conditions: ServerConditions,
     /// The write log is active.
     pub logged: bool,
@@ -56,7 +56,7 @@ pub struct Batch {
     pub writes_paused: bool,
     /// Which commands must wait.
     pub(super) paused: PauseScope,
-    /// Set if this node is a master with synchronous replication. See [`Commits::term`](store::Commits::term).
+    /// Set if this node is a master with synchronous replication. See [`CommitTracker::term`](store::CommitTracker::term).
     pub commit_term: Option<u32>,
     /// Whether the node is serving normally, or has stalled and makes commands wait.
     pub service: ServiceLevel,
@@ -91,7 +91,7 @@ impl Batch {
             settings.required_replicas().max(settings.min_sync_replicas) > 0 && !is_replica,
         );
         conditions.set(ServerConditions::READ_ONLY, is_replica && settings.replica_read_only);
-        conditions.set(ServerConditions::LOADING, loading != Loading::No);
+        conditions.set(ServerConditions::LOADING, loading != LoadingMode::No);
         let routing = server.cluster.as_ref().map(|cluster| cluster.routing());
         conditions.set(
             ServerConditions::HOLDS_SLOTS,

@@ -4,7 +4,7 @@ use super::handlers::{HandlerResult, handler_of};
 use super::{Cx, monitor, reply_limit, usage};
 use command_table::{Command, Flags};
 use protocol::{Args, Argv, ErrorKind};
-use session::{SessionFlags, Wait};
+use session::{SessionFlags, WaitCondition};
 use stats::LogKind;
 use stats::latency::Event;
 use std::time::Instant;
@@ -32,7 +32,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     // front, because the handler could otherwise request it and be called again.
     if is_monitored && command.has(Flags::RUNS_SCRIPT) {
         if cx.exclusive.is_none() && !cx.in_transaction && !cx.session.is(SessionFlags::AOF_REPLAY) {
-            cx.wait = Some(Wait::Exclusive);
+            cx.wait = Some(WaitCondition::Exclusive);
             cx.timer.skip();
             return;
         }
@@ -46,7 +46,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
         cx.session.discard_strings_after(start);
         cx.keys.unchanged();
         if error.kind() == ErrorKind::NeedsExclusive {
-            cx.wait = Some(Wait::Exclusive);
+            cx.wait = Some(WaitCondition::Exclusive);
             cx.timer.end_run(cx.stats);
             return;
         }
@@ -73,7 +73,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
         monitor::show(cx, command, argv);
     }
     // Do not count a blocked command yet: it is counted when it completes.
-    if matches!(cx.wait, Some(Wait::Keys)) {
+    if matches!(cx.wait, Some(WaitCondition::Keys)) {
         cx.timer.skip();
         return;
     }
@@ -119,7 +119,7 @@ fn record_time(
     if slower_than >= 0 && nanos / 1000 >= slower_than as u64 && !command.has(Flags::SKIP_SLOWLOG) {
         cx.session.count_slow(nanos / 1000);
         // Leave the slow log entry to the search thread, which knows the search's total duration.
-        if matches!(cx.wait, Some(Wait::Search)) && command.has(Flags::READONLY) {
+        if matches!(cx.wait, Some(WaitCondition::Search)) && command.has(Flags::READONLY) {
             return;
         }
         // Match Redis, whose slow log omits the client for commands called from a script.

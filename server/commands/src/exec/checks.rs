@@ -13,11 +13,11 @@ use command_table::{Command, Flags, SlotTarget};
 use config::{Access, Identity};
 use node::Server;
 use protocol::{Argv, ReplyError, Resp};
-use scripting::{ScriptFlags, Scripts};
+use scripting::{ScriptFlags, ScriptingState};
 use session::{Session, SessionFlags};
 use std::cell::Cell;
 use store::Invalidations;
-use threads::Loading;
+use threads::LoadingMode;
 
 /// The input of all checks.
 pub(crate) struct CheckContext<'a> {
@@ -317,11 +317,11 @@ fn allowed_while_stale(c: &CheckContext<'_>) -> Result<(), ReplyError> {
 #[inline]
 fn allowed_while_loading(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let is_refused = match c.batch.loading {
-        Loading::No => false,
-        Loading::Alone => {
+        LoadingMode::No => false,
+        LoadingMode::Alone => {
             !(c.command.has(Flags::LOADING) && queue::all_have(c.session, c.command, Flags::LOADING))
         }
-        Loading::Beside => c.does(Flags::NO_ASYNC_LOADING),
+        LoadingMode::Beside => c.does(Flags::NO_ASYNC_LOADING),
     };
     if is_refused { Err(os::identity::naming_server(ReplyError::LOADING)) } else { Ok(()) }
 }
@@ -347,7 +347,7 @@ fn allowed_for_replica_or_monitor(c: &CheckContext<'_>) -> Result<(), ReplyError
 
 /// Returns the flags to check for a script or function call: the command's own flags, adjusted by any that the script
 /// declares.
-pub(crate) fn effective_flags(scripts: &Scripts, command: &Command, argv: Argv<'_>) -> Flags {
+pub(crate) fn effective_flags(scripts: &ScriptingState, command: &Command, argv: Argv<'_>) -> Flags {
     let flags = command.spec.flags;
     let text = argv.get(1);
     let declared = if command.has(Flags::RUNS_FUNCTION) {

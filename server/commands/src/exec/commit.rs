@@ -4,8 +4,8 @@
 
 use super::Cx;
 use command_table::{Command, Flags};
-use session::Ticket;
-use store::{Commits, Keys};
+use session::CommitTicket;
+use store::{CommitTracker, Keys};
 
 /// Whether the reply to a command can depend on keys.
 #[inline]
@@ -18,13 +18,13 @@ pub(crate) fn shows_data(command: &Command) -> bool {
 /// Extends `ticket` to cover the writes that a command reveals, attaches it to the command's messages, and returns it.
 /// `end` is the log offset after the command's own effects, if it had any.
 pub(super) fn add_shown(
-    mut ticket: Ticket,
-    commits: &Commits,
+    mut ticket: CommitTicket,
+    commits: &CommitTracker,
     keys: &mut Keys<'_>,
     command: &Command,
     term: u32,
     end: Option<u64>,
-) -> Ticket {
+) -> CommitTicket {
     let has_written = end.is_some() && keys.changes() > 0;
     let offset = match end {
         Some(end) if has_written => end,

@@ -1,20 +1,20 @@
 //! The context of a command handler: the client, the locked keys, the reply, and the server.
 
-use crate::exec::timer::Timer;
+use crate::exec::timer::CommandTimer;
 use crate::exec::{Batch, ReplacementBatches, ServerConditions};
 use command_table::Command;
 use config::Settings;
 use node::Server;
 use os::data_clock;
 use protocol::{Argv, Reply, ReplyError};
-use session::{ClientView, Conn, ExclusiveAccess, Session, SessionFlags, Wait};
+use session::{ClientView, Conn, ExclusiveAccess, Session, SessionFlags, WaitCondition};
 use stats::ThreadStats;
 use std::sync::Arc;
 use store::{AccessClock, Keys};
 use threads::ExclusiveProof;
 
 /// Serves other clients while a slow script runs.
-pub trait BusyServer {
+pub trait BusyScriptResponder {
     /// Serves clients that have sent commands. `exclusive` must be `Some` if the script has exclusive access.
     fn attend(&mut self, exclusive: Option<&mut dyn ExclusiveAccess>);
 }
@@ -37,7 +37,7 @@ pub(crate) struct Cx<'a> {
     /// `Some` if the command has exclusive access, which means that no other IO thread is running commands.
     pub exclusive: Option<&'a mut (dyn ExclusiveAccess + 'a)>,
     /// Set by the handler if the client must wait for its reply.
-    pub wait: Option<Wait>,
+    pub wait: Option<WaitCondition>,
     /// The command runs inside EXEC or a script, so it must not block.
     pub in_transaction: bool,
     /// The running transaction may send strings without copying them, because none of its commands conflicts with
@@ -52,9 +52,9 @@ pub(crate) struct Cx<'a> {
     /// `maxmemory` is exceeded, and eviction could not free enough memory.
     pub is_out_of_memory: bool,
     /// Times the command and any commands that it calls.
-    pub timer: &'a mut Timer,
+    pub timer: &'a mut CommandTimer,
     /// Serves other clients during slow scripts. Only set for commands that run scripts.
-    pub busy_server: Option<&'a mut (dyn BusyServer + 'a)>,
+    pub busy_server: Option<&'a mut (dyn BusyScriptResponder + 'a)>,
 }
 
 impl<'a> Cx<'a> {

@@ -5,17 +5,17 @@ use super::admission::{ResolvedCommand, admit, pause, trim_tracked};
 use super::batch::may_write;
 use super::call::call_in_run;
 use super::commit::hold_output;
-use super::cx::BusyServer;
+use super::cx::BusyScriptResponder;
 use super::indexes::await_indexes;
 use super::serve::{ServeContext, serve};
-use super::timer::Timer;
+use super::timer::CommandTimer;
 use super::{Batch, Cx, ReplacementBatches, reply_limit};
 use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots};
 use keyspace::hash::hash;
 use node::Server;
 use os::{Shrink, clock};
 use protocol::{Argv, Reply, Slot};
-use session::{Delivery, ExclusiveAccess, LargeArguments, Mail, Mailboxes, Session, SessionFlags, Wait};
+use session::{Delivery, ExclusiveAccess, LargeArguments, Mail, Mailboxes, Session, SessionFlags, WaitCondition};
 use stats::ThreadStats;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
@@ -55,7 +55,7 @@ pub struct Replies {
 #[derive(Default)]
 pub struct SpecialAccess<'e, 'b> {
     pub exclusive: Option<&'e mut dyn ExclusiveAccess>,
-    pub busy_server: Option<&'b mut dyn BusyServer>,
+    pub busy_server: Option<&'b mut dyn BusyScriptResponder>,
 }
 
 /// The result of [`Executor::execute`].
@@ -63,12 +63,12 @@ pub enum Outcome {
     Done,
     /// The command must be called again with exclusive access. It has not changed anything.
     NeedsExclusive,
-    /// The command runs a script and must be called again with a [`BusyServer`]. It has not changed anything.
+    /// The command runs a script and must be called again with a [`BusyScriptResponder`]. It has not changed anything.
     NeedsBusyServer,
     /// The command must be called again after its connection has moved to IO thread 0. It has not changed anything.
     NeedsFirstThread,
     /// The client must wait. Its reply comes later.
-    Wait(Wait),
+    Wait(WaitCondition),
     /// The command must be called again when the pause ends. It has not changed anything.
     Postponed,
     /// The command must be called again when the node resumes serving requests. It has not changed anything.
@@ -95,7 +95,7 @@ pub struct Executor {
     pub(super) effects: Effects,
     /// Push messages for the calling client, buffered so that they follow the command's reply.
     pushes: Vec<u8>,
-    pub(super) timer: Timer,
+    pub(super) timer: CommandTimer,
     batch_began: Instant,
     expiry: ExpiryHelper,
 }
@@ -117,7 +117,7 @@ impl Executor {
             prefetched: Vec::new(),
             effects: Effects::default(),
             pushes: Vec::new(),
-            timer: Timer::start(),
+            timer: CommandTimer::start(),
             batch_began: clock::monotonic(),
             expiry: ExpiryHelper::new(seed),
         }
@@ -340,7 +340,7 @@ impl Executor {
             publish_effects(&mut cx, &mut self.pushes);
             let outcome = match cx.wait {
                 None => Outcome::Done,
-                Some(Wait::Exclusive) => Outcome::NeedsExclusive,
+                Some(WaitCondition::Exclusive) => Outcome::NeedsExclusive,
                 Some(wait) => Outcome::Wait(wait),
             };
             if cx.keys.effects().has_ready() {
@@ -385,7 +385,7 @@ impl Executor {
 }
 
 #[inline(never)]
-fn read_clock(server: &Server, timer: &mut Timer, batch: &mut Batch) {
+fn read_clock(server: &Server, timer: &mut CommandTimer, batch: &mut Batch) {
     let (real_ms, valid_nanos) = clock::read_for_commands();
     timer.expire_time_in(valid_nanos);
     batch.set_time(server, real_ms);

@@ -4,7 +4,7 @@ use super::{Cx, queue};
 use command_table::{Acl, Command, Flags};
 use node::Server;
 use protocol::Argv;
-use scripting::{Scripts, Sha, names_search_command};
+use scripting::{ScriptingState, Sha, names_search_command};
 use session::Session;
 use std::sync::Arc;
 use store::{IndexSet, LiveIndex, RequiredFields};
@@ -42,7 +42,7 @@ pub(super) fn awaits_backlog(
 
 /// Returns the index that a command searches, or all indexes for a script that may search.
 fn searched<'s>(
-    scripts: &Scripts,
+    scripts: &ScriptingState,
     set: &'s IndexSet,
     command: &Command,
     argv: Argv<'_>,
@@ -54,7 +54,7 @@ fn searched<'s>(
 }
 
 /// Whether a search command's name appears in a script's code or at the start of one of its arguments.
-fn may_search(scripts: &Scripts, command: &Command, argv: Argv<'_>) -> bool {
+fn may_search(scripts: &ScriptingState, command: &Command, argv: Argv<'_>) -> bool {
     let text = argv.get(1);
     let is_in_code = if command.has(Flags::RUNS_FUNCTION) {
         scripts.libraries.find(text).is_some_and(|(library, _)| library.may_search)

@@ -3,7 +3,7 @@
 //!
 //! That server is called the *writer*. An annotation in the AOF can identify the writer of the commands before it. The
 //! *tail* is the final part of the AOF, which no such annotation covers. If the tail's writer is uncertain, the loader
-//! makes up to three [attempts](ReplayAttempt), each under a different assumption.
+//! makes up to three [attempts](ReplayMode), each under a different assumption.
 
 use command_table::Command;
 use config::Identity;
@@ -12,7 +12,7 @@ use node::Server;
 use os::log;
 use persistence::aof::PlannedFile;
 use persistence::json_writers::{
-    AofPosition, BaseOrigin, Boundaries, OriginHints, ReplayAttempt, name_of, note,
+    AofPosition, BaseOrigin, AofBoundaries, OriginHints, ReplayMode, name_of, note,
 };
 use persistence::rdb::{Dialect, Reader, has_magic};
 use persistence::storage::Storage;
@@ -30,19 +30,19 @@ pub(super) struct JsonReplay {
     has_command_base: bool,
     /// The `json-log-rules` setting, if any.
     given: Option<JsonSemantics>,
-    boundaries: Boundaries,
+    boundaries: AofBoundaries,
     /// Whether `boundaries` is complete, rather than limited to the part replayed so far. The rest of the AOF is
     /// scanned at the first JSON write.
     has_searched: bool,
     /// The current attempt, followed by the remaining ones. Empty until the tail has a JSON write that is not marked
     /// with its semantics.
-    attempts: Vec<ReplayAttempt>,
-    progress: Progress,
+    attempts: Vec<ReplayMode>,
+    progress: AttemptFindings,
 }
 
 /// What the current attempt has found.
 #[derive(Default)]
-struct Progress {
+struct AttemptFindings {
     is_in_tail: bool,
     /// A command has proved that this attempt assumes the wrong writer.
     is_ruled_out: bool,
@@ -117,10 +117,10 @@ impl JsonReplay {
         Ok(())
     }
 
-    fn enter_tail(&mut self) -> ReplayAttempt {
+    fn enter_tail(&mut self) -> ReplayMode {
         if self.attempts.is_empty() {
             self.attempts = match self.given {
-                Some(rules) => vec![ReplayAttempt::Certain(JsonWriteOrigin::with(rules))],
+                Some(rules) => vec![ReplayMode::Certain(JsonWriteOrigin::with(rules))],
                 None => self.boundaries.attempts(self.base),
             };
         }
@@ -154,14 +154,14 @@ impl JsonReplay {
             return Ok(());
         };
         let lacks_memory = failures.iter().any(|failure| failure.error.kind() == ErrorKind::Memory);
-        if lacks_memory || matches!(attempt, ReplayAttempt::Certain(_)) {
+        if lacks_memory || matches!(attempt, ReplayMode::Certain(_)) {
             return Ok(());
         }
         let failure = failures.iter().find(|failure| failure.command.is_some_and(is_json_write));
         if evidence.is_ambiguous || failure.is_some() {
             self.progress.first_ambiguous.get_or_insert_with(|| (file.name.clone(), offset));
         }
-        if matches!(attempt, ReplayAttempt::Lenient(_)) || failure.is_none() && !evidence.contradicts_writer {
+        if matches!(attempt, ReplayMode::Lenient(_)) || failure.is_none() && !evidence.contradicts_writer {
             return Ok(());
         }
         // A failed write rules out Redis as the writer, but not Valkey: Valkey logs some writes with an undefined
@@ -183,7 +183,7 @@ impl JsonReplay {
         }
         let rules = name_of(self.attempts.remove(0).rules());
         log::notice(&format!("The JSON writes in the AOF do not fit the '{rules}' rules. Loading it again."));
-        self.progress = Progress::default();
+        self.progress = AttemptFindings::default();
         true
     }
 

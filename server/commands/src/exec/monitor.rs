@@ -7,7 +7,7 @@ use os::clock;
 use protocol::Argv;
 use session::{SessionFlags, append_quoted};
 use std::io::Write;
-use threads::Loading;
+use threads::LoadingMode;
 
 /// Sends a command to all monitors, unless it must be hidden.
 #[cold]
@@ -16,7 +16,7 @@ pub(super) fn show(cx: &Cx<'_>, command: &Command, argv: Argv<'_>) {
     let is_hidden = command.spec.flags.intersects(hidden) && !command.has(Flags::RUNS_SCRIPT);
     if is_hidden
         || cx.is_retry
-        || cx.batch.loading == Loading::Alone
+        || cx.batch.loading == LoadingMode::Alone
         || cx.session.is(SessionFlags::AOF_REPLAY)
     {
         return;

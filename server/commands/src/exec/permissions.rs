@@ -1,6 +1,6 @@
 //! Checks passwords, and whether the user of a session may run a command.
 
-use acl::{Context, DatabaseScope, Denial, DenialReason, Hash, Reason, User, no_perm, refusal};
+use acl::{Context, DatabaseScope, Denial, DenialReason, PasswordHash, Reason, User, no_perm, refusal};
 use command_table::Command;
 use config::Config;
 use node::Server;
@@ -26,7 +26,7 @@ pub fn check_password(
     server: &Server,
     session: &Session,
     argv: Argv<'_>,
-    (name, password): (&[u8], &Hash),
+    (name, password): (&[u8], &PasswordHash),
     context: Context,
 ) -> Result<Arc<User>, WrongPassword> {
     // Unix socket clients have no address and are not delayed: file permissions already limit who can guess passwords.

@@ -4,7 +4,7 @@ use super::Invocation;
 use super::admission::ResolvedCommand;
 use command_table::{Command, DatabaseSpec, Flags};
 use protocol::number::parse_i64;
-use session::{Multi, QueuedCommand, Session};
+use session::{MultiState, QueuedCommand, Session};
 
 /// Command flags that make a transaction need exclusive access, because the slots to lock cannot be determined in
 /// advance.
@@ -22,7 +22,7 @@ pub(super) fn takes(session: &Session, command: &Command) -> bool {
 
 /// Adds a command that has passed its checks to a transaction.
 pub(super) fn push(
-    multi: &mut Multi,
+    multi: &mut MultiState,
     found: &ResolvedCommand,
     invocation: &Invocation<'_>,
     databases: usize,
@@ -40,7 +40,7 @@ pub(super) fn push(
 
 /// Returns the transaction that `command` is about to run, if it is EXEC.
 #[inline]
-pub(super) fn run_by<'s>(session: &'s Session, command: &Command) -> Option<&'s Multi> {
+pub(super) fn run_by<'s>(session: &'s Session, command: &Command) -> Option<&'s MultiState> {
     if command.has(Flags::RUNS_QUEUE) { session.multi() } else { None }
 }
 

@@ -12,7 +12,7 @@ use node::Server;
 use os::{clock, log};
 use persistence::aof::{AofError, AofNames, AofReader, AofWriter, LoadPlan, PlannedFile, Record, plan};
 use persistence::rdb::{Reader, Unsupported, has_magic};
-use persistence::storage::{Disk, Storage};
+use persistence::storage::{DiskStorage, Storage};
 use protocol::request::{Limits, ParseStep, RequestParser};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
 use session::{CommandFailure, ExclusiveAccess, Session};
@@ -107,7 +107,7 @@ impl<'a, S: Storage> Loader<'a, S> {
 
     /// Records in the AOF whether its JSON writes were replayed with Redis or Valkey semantics. If that choice may be
     /// wrong, backs up the original files first.
-    fn record_json_rules(&self, proof: ExclusiveProof<'_>, writer: &mut AofWriter<Disk>) -> io::Result<()> {
+    fn record_json_rules(&self, proof: ExclusiveProof<'_>, writer: &mut AofWriter<DiskStorage>) -> io::Result<()> {
         let json = self.json.borrow();
         let Some(note) = json.note() else { return Ok(()) };
         let explain = |error| {
@@ -176,9 +176,9 @@ impl<'a, S: Storage> Loader<'a, S> {
         let had_base = !found.manifest.is_empty();
         let had_increment = !found.manifest.incrs.is_empty();
         let write_base =
-            |file: &mut <Disk as Storage>::File| self.server.disk.snapshots().write_aof_base(self.sole, file);
+            |file: &mut <DiskStorage as Storage>::File| self.server.disk.snapshots().write_aof_base(self.sole, file);
         let mut writer =
-            AofWriter::open(Disk::new("."), self.names.clone(), found.manifest, None, write_base)?;
+            AofWriter::open(DiskStorage::new("."), self.names.clone(), found.manifest, None, write_base)?;
         let exclusive = self.server.gate.enter_exclusive();
         let end = match seal {
             Some(seal) if seal.is_valid(&writer) => {
@@ -464,7 +464,7 @@ pub(crate) fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAcce
     let proof = ExclusiveProof::of(&exclusive);
     server.disk.aof().finish(proof)?;
     let sole = proof.into();
-    let loader = Loader::new(server, &sole, Disk::new("."));
+    let loader = Loader::new(server, &sole, DiskStorage::new("."));
     let found = plan(&loader.storage, &loader.names)?;
     if found.files.is_empty() {
         return Err(LoadError::NoAof);

@@ -6,7 +6,7 @@ use command_table::Flags;
 use config::Settings;
 use os::limits::has_memory_for;
 use os::log;
-use protocol::reply::{Overflow, ReplyLimit};
+use protocol::reply::{ExceededLimit, ReplyLimit};
 use protocol::{Reply, ReplyError};
 use session::{ClientType, ClientView, ConnRequest, Mail, SMALL_REPLIES_BYTES, Session, SessionFlags};
 use stats::ThreadStats;
@@ -77,8 +77,8 @@ pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
     }
     let is_silent = cx.session.is_any(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP);
     let error = ReplyError::fixed(match cx.reply.overflow.take() {
-        Some(Overflow::Length) if cx.in_script => "ERR The reply exceeds the limit of 1 GiB for scripts",
-        Some(Overflow::Memory) if cx.in_script || cx.command.has(Flags::READONLY) => {
+        Some(ExceededLimit::Length) if cx.in_script => "ERR The reply exceeds the limit of 1 GiB for scripts",
+        Some(ExceededLimit::Memory) if cx.in_script || cx.command.has(Flags::READONLY) => {
             "ERR Insufficient memory for the reply"
         }
         _ if is_silent => return,

@@ -13,7 +13,7 @@ use store::{SlotBusy, lock_slot};
 const HELD: ReplyError = ReplyError::of(ErrorKind::SlotHeld, "TRYAGAIN The slot is being handed over");
 
 /// Returns whether a key exists on this node.
-type KeyExists<'a> = &'a mut dyn FnMut(&[u8]) -> bool;
+type KeyExistsFn<'a> = &'a mut dyn FnMut(&[u8]) -> bool;
 
 /// Checks that the keys of a command are in one slot, and that this node may serve it.
 #[inline]
@@ -26,7 +26,7 @@ pub(crate) fn check(routing: &Routing, c: &CheckContext<'_>) -> Result<(), Reply
 pub(crate) fn check_within(
     routing: &Routing,
     c: &CheckContext<'_>,
-    exists: KeyExists<'_>,
+    exists: KeyExistsFn<'_>,
 ) -> Result<(), ReplyError> {
     check_with_lookup(routing, c, Some(exists))
 }
@@ -35,7 +35,7 @@ pub(crate) fn check_within(
 fn check_with_lookup(
     routing: &Routing,
     c: &CheckContext<'_>,
-    exists: Option<KeyExists<'_>>,
+    exists: Option<KeyExistsFn<'_>>,
 ) -> Result<(), ReplyError> {
     let slot = match c.target {
         SlotTarget::None if !c.command.has(Flags::RUNS_QUEUE) => return Ok(()),
@@ -88,7 +88,7 @@ fn decide(
     routing: &Routing,
     c: &CheckContext<'_>,
     slot: Slot,
-    exists: Option<KeyExists<'_>>,
+    exists: Option<KeyExistsFn<'_>>,
 ) -> Result<(), ReplyError> {
     let Some(owner) = routing.owner(slot) else { return Err(ReplyError::CLUSTER_DOWN_UNBOUND) };
     if !routing.state_ok {
@@ -190,7 +190,7 @@ struct KeyPresence {
 fn count_keys(
     c: &CheckContext<'_>,
     slot: Slot,
-    mut exists: Option<KeyExists<'_>>,
+    mut exists: Option<KeyExistsFn<'_>>,
 ) -> Result<KeyPresence, ReplyError> {
     // After a queued SELECT, the keys may be in a different database, so defer the check to EXEC.
     if !c.command.has(Flags::RUNS_QUEUE)

@@ -3,13 +3,13 @@
 use super::call;
 use super::checks::{self, CheckContext};
 use super::commit::add_shown;
-use super::timer::Timer;
+use super::timer::CommandTimer;
 use crate::exec::{Batch, Cx, permissions};
 use command_table::{DbSlot, SlotTarget};
 use node::Server;
 use os::data_clock;
 use protocol::{Reply, ReplyError, Slot};
-use session::{Mail, Session, SessionFlags, Ticket, Waiter};
+use session::{Mail, Session, SessionFlags, CommitTicket, Waiter};
 use stats::ThreadStats;
 use std::sync::Arc;
 use store::{Keys, Waiters};
@@ -19,7 +19,7 @@ pub(super) struct ServeContext<'a> {
     pub server: &'a Arc<Server>,
     pub batch: &'a Batch,
     pub stats: &'a ThreadStats,
-    pub timer: &'a mut Timer,
+    pub timer: &'a mut CommandTimer,
 }
 
 /// Retries the commands of clients blocked on ready keys, including keys that those commands make ready in turn.
@@ -78,7 +78,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
             let Cx { keys: keys_back, timer: timer_back, wait, reply, .. } = cx;
             (keys, timer) = (keys_back, timer_back);
             let write_offset = keys.append_to_log();
-            let mut ticket = Ticket::default();
+            let mut ticket = CommitTicket::default();
             if let Some(term) = batch.commit_term {
                 ticket =
                     add_shown(ticket, server.data.commits(), &mut keys, waiter.command, term, write_offset);

@@ -23,7 +23,7 @@ pub(super) fn run_calls(settings: &Settings, stats: &Stats) -> u32 {
 /// The slot to which a call's time is attributed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SlotAttribution {
-    /// The call has not been [assigned](Timer::assign) yet, or slot statistics are disabled.
+    /// The call has not been [assigned](CommandTimer::assign) yet, or slot statistics are disabled.
     Unknown,
     NoSlot,
     Slot(Slot),
@@ -33,7 +33,7 @@ enum SlotAttribution {
 /// O(1) command are timed together. Such a group of calls is a *run*.
 ///
 /// For CLUSTER SLOT-STATS, a run's time is attributed to the slot of a randomly chosen call in the run.
-pub(crate) struct Timer {
+pub(crate) struct CommandTimer {
     mark: Instant,
     /// The command of the current run, and the number of its calls.
     run: Option<(&'static Command, u32)>,
@@ -45,9 +45,9 @@ pub(crate) struct Timer {
     valid_nanos: u64,
 }
 
-impl Timer {
-    pub(crate) fn start() -> Timer {
-        Timer {
+impl CommandTimer {
+    pub(crate) fn start() -> CommandTimer {
+        CommandTimer {
             mark: clock::monotonic(),
             run: None,
             owners: [SlotAttribution::Unknown; RUN_CALLS as usize],
@@ -93,7 +93,7 @@ impl Timer {
         Some(self.end_run_at(clock::monotonic(), stats))
     }
 
-    /// Replaces [`Timer::after`] for a command that calls other commands, such as EXEC or EVAL. Returns the nanoseconds
+    /// Replaces [`CommandTimer::after`] for a command that calls other commands, such as EXEC or EVAL. Returns the nanoseconds
     /// since `began`, including the nested calls.
     pub(super) fn after_caller(&mut self, command: &Command, began: Instant, stats: &ThreadStats) -> u64 {
         let now = clock::monotonic();
@@ -115,7 +115,7 @@ impl Timer {
         self.set_owner(SlotAttribution::Slot(slot));
     }
 
-    /// Like [`Timer::assign`], but for a command without a slot.
+    /// Like [`CommandTimer::assign`], but for a command without a slot.
     pub(super) fn assign_to_no_slot(&mut self) {
         self.unassigned_nanos = 0;
         // A refused or queued command adds no call to the run, so it must not overwrite the previous call's

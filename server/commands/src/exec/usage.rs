@@ -6,7 +6,7 @@ use node::Server;
 use os::clock;
 use protocol::reply::command_len;
 use protocol::{Argv, Slot};
-use session::{ConnRequest, Session, Wait, Waiter};
+use session::{ConnRequest, Session, WaitCondition, Waiter};
 use stats::LogKind;
 use stats::hotkeys::Usage;
 
@@ -73,7 +73,7 @@ impl Executor {
     ) {
         let mut sizes = sizes.with_sent_strings(session);
         // Skip commands that are blocked or will be retried: they are recorded when they complete.
-        let has_ended = matches!(outcome, Outcome::Done | Outcome::Wait(Wait::Replicas { .. }));
+        let has_ended = matches!(outcome, Outcome::Done | Outcome::Wait(WaitCondition::Replicas { .. }));
         let command = session.last_command().filter(|_| has_ended);
         if session.must_obey() {
             // The master gets no reply.

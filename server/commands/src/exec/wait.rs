@@ -4,7 +4,7 @@ use super::Cx;
 use command_table::collect_slots;
 use keyspace::side::ClientId;
 use protocol::ArgVec;
-use session::{BlockedOn, Wait, Waiter};
+use session::{BlockedOn, WaitCondition, Waiter};
 use std::sync::Arc;
 
 /// Blocks the client until one of `keys` is ready, at which point `argv` is run. On a retry, the client stays blocked
@@ -16,7 +16,7 @@ pub(crate) fn wait(
     deadline_ms: Option<i64>,
     argv: ArgVec,
 ) {
-    cx.wait = Some(Wait::Keys);
+    cx.wait = Some(WaitCondition::Keys);
     if cx.is_retry {
         return;
     }

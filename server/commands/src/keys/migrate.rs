@@ -5,13 +5,13 @@ use crate::common::expiry::is_past;
 use crate::common::portable::log_contents;
 use crate::common::prelude::*;
 use command_table::KeyFlags;
-use command_table::secrets::{self, Secrets};
+use command_table::secrets::{self, SecretArgs};
 use config::Sanitize;
 use keyspace::table::Item;
 use os::Socket;
-use peers::{IdleConnections, Peer, Route};
+use peers::{IdleConnections, PeerConnection, ConnectOptions};
 use persistence::rdb::{AccessInfo, depends_on_reader, dump_as};
-use persistence::{Dialect, Feature, Features, Fork};
+use persistence::{Dialect, Feature, FeatureSummary, ServerFamily};
 use protocol::Argv;
 use protocol::number::parse_i64;
 use protocol::reply::write_command;
@@ -34,7 +34,7 @@ fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let fork = dir.fork(cx.settings);
     let payload = cx.keys.get(args.key()?).map(|entry| {
         let value = entry.value();
-        let features = Features::of(&value);
+        let features = FeatureSummary::of(&value);
         let dialect = own.form_for(features).filter(|form| form.fork().is_some());
         let dialect =
             dialect.unwrap_or_else(|| Dialect::Redis70.or_newer(features, fork)).safe_for(own, &value);
@@ -146,14 +146,14 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Idle connections to MIGRATE targets, kept for reuse for 10 seconds.
-static CACHE: IdleConnections<(Socket, Target)> = IdleConnections::new(10_000);
+static CACHE: IdleConnections<(Socket, TargetState)> = IdleConnections::new(10_000);
 
 pub(crate) fn cached_connections() -> usize {
     CACHE.close_old()
 }
 
 /// The known state of a MIGRATE target.
-struct Target {
+struct TargetState {
     db: Option<i64>,
     /// The dialect that the target is assumed to read: the first entry of [`CANDIDATE_DIALECTS`] that it has not
     /// rejected.
@@ -162,7 +162,7 @@ struct Target {
     reported: Option<Dialect>,
 }
 
-struct Migration<'a> {
+struct MigrateArgs<'a> {
     host: &'a [u8],
     port: &'a [u8],
     db: i64,
@@ -173,8 +173,8 @@ struct Migration<'a> {
     keys: Vec<&'a [u8]>,
 }
 
-impl<'a> Migration<'a> {
-    fn parse(args: &mut Args<'a>) -> Result<Migration<'a>, ReplyError> {
+impl<'a> MigrateArgs<'a> {
+    fn parse(args: &mut Args<'a>) -> Result<MigrateArgs<'a>, ReplyError> {
         let (host, port, key) = (args.bytes()?, args.bytes()?, args.bytes()?);
         let (db, timeout) = (args.bytes()?, args.bytes()?);
         let mut copy = false;
@@ -204,11 +204,11 @@ impl<'a> Migration<'a> {
         let timeout_ms = parse_i64(timeout).ok_or(ReplyError::NOT_INTEGER)?;
         let db = parse_i64(db).ok_or(ReplyError::NOT_INTEGER)?;
         let timeout = Duration::from_millis(if timeout_ms <= 0 { 1000 } else { timeout_ms as u64 });
-        Ok(Migration { host, port, db, timeout, copy, replace, auth, keys })
+        Ok(MigrateArgs { host, port, db, timeout, copy, replace, auth, keys })
     }
 
     /// Determines the target's dialect from the version in its INFO reply. Returns `None` if the target refuses INFO.
-    fn ask_dialect(&self, peer: &mut Peer<'_>) -> io::Result<Option<Dialect>> {
+    fn ask_dialect(&self, peer: &mut PeerConnection<'_>) -> io::Result<Option<Dialect>> {
         if !self.auth.is_empty() {
             peer.ask(&[&[&b"AUTH"[..]], &self.auth[..]].concat())?;
         }
@@ -217,11 +217,11 @@ impl<'a> Migration<'a> {
         let of = |fork, field| {
             Dialect::of_server(fork, info.lines().find_map(|line| line.strip_prefix(field))?.as_bytes())
         };
-        Ok(of(Fork::Valkey, "valkey_version:").or_else(|| of(Fork::Redis, "redis_version:")))
+        Ok(of(ServerFamily::Valkey, "valkey_version:").or_else(|| of(ServerFamily::Redis, "redis_version:")))
     }
 
     /// Encodes AUTH and SELECT, if needed. Returns the bytes and the number of commands.
-    fn preliminaries(&self, target: &Target) -> (Vec<u8>, usize) {
+    fn preliminaries(&self, target: &TargetState) -> (Vec<u8>, usize) {
         let mut out = Vec::new();
         let selects = target.db != Some(self.db);
         if !self.auth.is_empty() {
@@ -239,7 +239,7 @@ impl<'a> Migration<'a> {
         &self,
         cx: &mut Cx<'_>,
         key: &[u8],
-        target: &Target,
+        target: &TargetState,
         out: &mut Vec<u8>,
     ) -> Option<Option<&'static Feature>> {
         let verb: &[u8] = if cx.settings.cluster_enabled { b"RESTORE-ASKING" } else { b"RESTORE" };
@@ -272,9 +272,9 @@ impl<'a> Migration<'a> {
 
 /// Returns the oldest dialect that can encode `features` for a target that reads `dialect`. Falls back to the oldest
 /// dialect that supports them at all.
-fn form_for(dialect: Dialect, features: Features) -> Dialect {
+fn form_for(dialect: Dialect, features: FeatureSummary) -> Dialect {
     let form = dialect.form_for(features).filter(|&form| form != Dialect::Redis72);
-    form.unwrap_or_else(|| Dialect::Redis70.or_newer(features, Fork::Redis))
+    form.unwrap_or_else(|| Dialect::Redis70.or_newer(features, ServerFamily::Redis))
 }
 
 /// Whether an error reply means that the target cannot read the RESTORE payload.
@@ -284,13 +284,13 @@ fn is_about_payload(error: &str) -> bool {
 
 /// A summary of the target's replies so far.
 #[derive(Default)]
-struct Replies<'a> {
+struct RestoreResults<'a> {
     moved: Vec<&'a [u8]>,
     /// The first error.
     refusal: Option<String>,
 }
 
-impl Replies<'_> {
+impl RestoreResults<'_> {
     fn refuse(&mut self, error: &str) {
         self.refusal.get_or_insert_with(|| format!("ERR Target instance replied with error: {error}"));
     }
@@ -321,10 +321,10 @@ impl From<ConnectionError> for ReplyError {
 /// Sends the keys and reads the replies. A key that the target cannot read is sent again, in the next dialect.
 fn exchange<'a>(
     cx: &mut Cx<'_>,
-    migration: &Migration<'a>,
-    peer: &mut Peer<'_>,
-    target: &mut Target,
-    replies: &mut Replies<'a>,
+    migration: &MigrateArgs<'a>,
+    peer: &mut PeerConnection<'_>,
+    target: &mut TargetState,
+    replies: &mut RestoreResults<'a>,
 ) -> Result<(), ConnectionError> {
     let is_ambiguous = |key: &&[u8]| cx.keys.held(key).is_some_and(|entry| depends_on_reader(&entry.value()));
     if target.reported.is_none() && migration.keys.iter().any(is_ambiguous) {
@@ -375,7 +375,7 @@ fn exchange<'a>(
 }
 
 fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let migration = Migration::parse(args)?;
+    let migration = MigrateArgs::parse(args)?;
     if migration.keys.iter().filter(|key| cx.keys.get(key).is_some()).count() == 0 {
         cx.reply.simple("NOKEY");
         return Ok(());
@@ -394,7 +394,7 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
     }
     let route =
-        Route { host: &host, port, is_encrypted: cx.settings.tls.cluster, timeout: migration.timeout };
+        ConnectOptions { host: &host, port, is_encrypted: cx.settings.tls.cluster, timeout: migration.timeout };
     let socket = route.connect(cx.settings, &cx.server.tls, &migration.timeout).map_err(|error| {
         // Match Redis, which uses a non-blocking connect and so reports a refused connection as a write error.
         ReplyError::fixed(match error.kind() {
@@ -402,7 +402,7 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             _ => "IOERR error or timeout connecting to the client",
         })
     })?;
-    let target = Target { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None };
+    let target = TargetState { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None };
     transfer(cx, &migration, (socket, target), &name)?
 }
 
@@ -410,14 +410,14 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// The outer error means that the connection failed before any key was deleted.
 fn transfer(
     cx: &mut Cx<'_>,
-    migration: &Migration<'_>,
-    (socket, mut target): (Socket, Target),
+    migration: &MigrateArgs<'_>,
+    (socket, mut target): (Socket, TargetState),
     name: &str,
 ) -> Result<HandlerResult, ConnectionError> {
-    let mut peer = Peer::new(socket, &migration.timeout);
-    let mut replies = Replies::default();
+    let mut peer = PeerConnection::new(socket, &migration.timeout);
+    let mut replies = RestoreResults::default();
     let exchanged = exchange(cx, migration, &mut peer, &mut target, &mut replies);
-    let Replies { moved, refusal } = replies;
+    let RestoreResults { moved, refusal } = replies;
     let connection_lost = match exchanged {
         Err(error) if moved.is_empty() => return Err(error),
         exchanged => exchanged.is_err(),
@@ -503,7 +503,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         ])
         .finder_of_all(migrated_keys)
         .acl(acl!(KEYSPACE | DANGEROUS))
-        .secrets(Secrets::At(|argv| secrets::after_words(argv, 6, &[("AUTH", 1), ("AUTH2", 2)])))
+        .secrets(SecretArgs::At(|argv| secrets::after_words(argv, 6, &[("AUTH", 1), ("AUTH2", 2)])))
         .since("2.6.0")
         .summary("Moves keys to another server.")
         .complexity("O(B) to serialize and send B bytes, plus the wait for the target to restore them.")

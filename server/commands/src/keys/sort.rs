@@ -5,7 +5,7 @@
 
 use crate::common::portable::{is_unusual_number, log_contents};
 use crate::common::prelude::*;
-use crate::common::room::MemoryCheck;
+use crate::common::memory_check::MemoryCheck;
 use crate::common::store_result;
 use acl::User;
 use command_table::KeyFlags;

@@ -1,12 +1,12 @@
 //! The Clients and Hotkeys sections of INFO.
 
-use super::Source;
+use super::MetricsContext;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 metrics! {
-    pub struct Clients(source: &Source<'_>) with {
-        let Source { server, settings, .. } = source;
+    pub struct Clients(source: &MetricsContext<'_>) with {
+        let MetricsContext { server, settings, .. } = source;
         let count_links = |machine: &cluster_bus::Machine| 2 * machine.known_nodes().saturating_sub(1) + machine.idle_links();
         let links = server.cluster.as_ref().map_or(0, |cluster| cluster.view(count_links));
         let (input_max, output_max) = server.client_memory.recent_max();
@@ -56,7 +56,7 @@ metrics! {
 
 impl Hotkeys {
     /// Returns the Hotkeys section, or `None` before HOTKEYS START.
-    pub fn of(source: &Source<'_>) -> Option<Hotkeys> {
+    pub fn of(source: &MetricsContext<'_>) -> Option<Hotkeys> {
         source
             .server
             .stats

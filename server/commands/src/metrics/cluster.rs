@@ -1,13 +1,13 @@
 //! The Cluster and Bus sections of INFO, and the CLUSTER INFO metrics.
 
-use super::values::{Counts, Status};
-use super::{Reader, Source};
+use super::values::{NamedCounters, HealthStatus};
+use super::{RequesterKind, MetricsContext};
 use cluster::Cluster as NodeCluster;
-use cluster_bus::{LinkView, Summary};
+use cluster_bus::{LinkView, ClusterSummary};
 
 metrics! {
-    pub struct Cluster(source: &Source<'_>) with {
-        let cluster = source.server.cluster.as_ref().filter(|_| source.reader == Reader::Http);
+    pub struct Cluster(source: &MetricsContext<'_>) with {
+        let cluster = source.server.cluster.as_ref().filter(|_| source.reader == RequesterKind::Http);
     } {
         /// Whether the node is in cluster mode.
         cluster_enabled: bool = source.settings.cluster_enabled => gauge("redis_cluster_enabled");
@@ -17,11 +17,11 @@ metrics! {
     }
 
     /// The cluster as this node sees it.
-    pub struct State(cluster: &NodeCluster, summary: Summary) with {
+    pub struct State(cluster: &NodeCluster, summary: ClusterSummary) with {
         let routing = cluster.routing();
     } {
         /// 1 if the node accepts commands for keys, 0 if the cluster is down.
-        cluster_state: Status = Status::new(summary.is_ok, "ok", "fail") => gauge("redis_cluster_state");
+        cluster_state: HealthStatus = HealthStatus::new(summary.is_ok, "ok", "fail") => gauge("redis_cluster_state");
         /// Slots that have a master.
         cluster_slots_assigned: u64 = summary.slots_assigned => gauge("redis_cluster_slots_assigned");
         /// Slots whose master is reachable.
@@ -45,7 +45,7 @@ metrics! {
         cluster_stats_messages_received: u64 = summary.received.iter().map(|(_, count)| count).sum()
             => gauge("redis_cluster_messages_received_total");
         /// Messages of one type on the cluster bus. The name ends with the type and direction, as in ping_sent.
-        cluster_stats_messages: Counts = messages_by_type(&summary) => gauge("redis_cluster_stats_messages_");
+        cluster_stats_messages: NamedCounters = messages_by_type(&summary) => gauge("redis_cluster_stats_messages_");
         /// Links that were closed because of cluster-link-sendbuf-limit.
         total_cluster_links_buffer_limit_exceeded: u64 = summary.links_buffer_limit_exceeded
             => counter("balas_bus_links_over_limit_total");
@@ -61,7 +61,7 @@ metrics! {
     }
 
     /// The links to other nodes, and how they are protected.
-    pub struct Bus(source: &Source<'_>) with {
+    pub struct Bus(source: &MetricsContext<'_>) with {
         let all = source.server.cluster.as_deref().map(Link::all);
     } {
         /// Open cluster bus links.
@@ -94,10 +94,10 @@ impl Link {
 }
 
 /// Returns the cluster bus message counts by type and direction, with names such as `auth_req_sent`.
-fn messages_by_type(summary: &Summary) -> Counts {
+fn messages_by_type(summary: &ClusterSummary) -> NamedCounters {
     let ways = [("sent", &summary.sent), ("received", &summary.received)];
     let counts = ways.into_iter().flat_map(|(way, counts)| {
         counts.iter().map(move |(kind, count)| (format!("{kind}_{way}").replace('-', "_"), *count))
     });
-    Counts(counts.collect())
+    NamedCounters(counts.collect())
 }

@@ -1,11 +1,11 @@
 //! The Commandstats, Latencystats and Errorstats sections of INFO, and metrics for SLOWLOG, COMMANDLOG and LATENCY
 //! LATEST.
 
-use super::values::{Decimal, Histogram, Percentiles, Total, safe_name};
-use super::{Reader, Source};
+use super::values::{Decimal, Histogram, Percentiles, CallTotals, safe_name};
+use super::{RequesterKind, MetricsContext};
 use command_table::{Command, table};
 use stats::latency::{Event, Sample};
-use stats::{Distribution, LogKind};
+use stats::{MergedHistogram, LogKind};
 use std::collections::BTreeMap;
 
 metrics! {
@@ -25,7 +25,7 @@ metrics! {
     }
 
     /// A command's latency statistics. `total` is set only for HTTP readers, because INFO does not need it.
-    pub struct Latency(command: &'static Command, times: &Distribution, wanted: &[f64], total: Option<Total>) {
+    pub struct Latency(command: &'static Command, times: &MergedHistogram, wanted: &[f64], total: Option<CallTotals>) {
         cmd: &'static str = &command.full_name => label("cmd").names_line("latency_percentiles_usec_");
         /// Command latency percentiles since startup, in microseconds.
         percentiles: Percentiles = Percentiles {
@@ -43,7 +43,7 @@ metrics! {
         count: u64 = replies => counter("redis_errors_total");
     }
 
-    pub struct Logs(source: &Source<'_>) with {
+    pub struct Logs(source: &MetricsContext<'_>) with {
         let logs = &source.server.stats.commandlog;
         let settings = source.settings;
         let len = |kind| logs.read(kind, |entries| entries.len());
@@ -94,7 +94,7 @@ metrics! {
 
 impl CommandCalls {
     /// Returns the statistics of each command that has been called or rejected at least once.
-    pub fn all(source: &Source<'_>) -> Vec<CommandCalls> {
+    pub fn all(source: &MetricsContext<'_>) -> Vec<CommandCalls> {
         let of_command = |command: &'static Command| {
             let counts @ [calls, _, rejected, failed] = source.server.stats.command(command.id);
             (calls + rejected + failed > 0).then(|| CommandCalls::read(command, counts))
@@ -105,12 +105,12 @@ impl CommandCalls {
 
 impl Latency {
     /// Returns the statistics of each command that has run while `latency-tracking` was on.
-    pub fn all(source: &Source<'_>) -> Vec<Latency> {
+    pub fn all(source: &MetricsContext<'_>) -> Vec<Latency> {
         let stats = &source.server.stats;
         let of_command = |command: &'static Command| {
             let times = stats.times(command.id)?;
-            let total = || Total { calls: times.total(), usec: stats.command(command.id)[1] / 1000 };
-            let total = (source.reader == Reader::Http).then(total);
+            let total = || CallTotals { calls: times.total(), usec: stats.command(command.id)[1] / 1000 };
+            let total = (source.reader == RequesterKind::Http).then(total);
             Some(Latency::read(command, &times, &source.settings.latency_percentiles, total))
         };
         table().each().filter_map(of_command).collect()
@@ -118,7 +118,7 @@ impl Latency {
 }
 
 impl Errors {
-    pub fn all(source: &Source<'_>) -> Vec<Errors> {
+    pub fn all(source: &MetricsContext<'_>) -> Vec<Errors> {
         // Sum the counts by sanitized name, because different error codes can map to the same name.
         let mut counts = BTreeMap::<String, u64>::new();
         for (code, count) in source.server.stats.errors() {

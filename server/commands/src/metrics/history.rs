@@ -1,16 +1,16 @@
 //! The Balas-specific History and Dashboard sections. They appear only in INFO, and are read by the dashboard and
 //! `balas top`.
 
-use super::Source;
+use super::MetricsContext;
 use super::replication::Failovers;
 use super::values::Decimal;
 use os::clock;
-use stats::{LoadSample, Traffic};
+use stats::{LoadSample, TrafficCounters};
 
 metrics! {
     /// One history sample. Rates are relative to the previous sample, so the first sample has none.
     pub struct Sample(number: usize, reading: &LoadSample, earlier: Option<&LoadSample>, now_ms: i64) with {
-        let rate = |counter: fn(&Traffic) -> u64| earlier.map(|earlier| Decimal(reading.rate_since(earlier, counter)));
+        let rate = |counter: fn(&TrafficCounters) -> u64| earlier.map(|earlier| Decimal(reading.rate_since(earlier, counter)));
     } {
         number: u64 = number as u64 => plain().names_line("sample");
         /// An age needs no agreement about the time of day.
@@ -34,7 +34,7 @@ metrics! {
     }
 
     /// The data that another node's dashboard needs to link to this node and to list recent changes.
-    pub struct Dashboard(source: &Source<'_>) with {
+    pub struct Dashboard(source: &MetricsContext<'_>) with {
         let failovers = source.server.sentinel.is_none().then(|| Failovers::read(source));
     } {
         http_port: u16 = source.settings.http_port;
@@ -47,7 +47,7 @@ metrics! {
 
 impl Sample {
     /// Returns the samples, oldest first.
-    pub(crate) fn all(source: &Source<'_>) -> Vec<Sample> {
+    pub(crate) fn all(source: &MetricsContext<'_>) -> Vec<Sample> {
         let readings = source.server.stats.history.readings();
         let now_ms = clock::steady_ms();
         let sample = |(number, reading)| Sample::read(number, reading, readings[..number].last(), now_ms);

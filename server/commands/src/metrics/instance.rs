@@ -1,12 +1,12 @@
 //! Metrics that describe the node and its configuration. INFO does not show them.
 
-use super::Source;
+use super::MetricsContext;
 use super::server::{BUILD_ID, OS, client_port};
 use config::{BufferLimit, Identity};
 use os::identity;
 
 metrics! {
-    pub struct Instance(source: &Source<'_>) {
+    pub struct Instance(source: &MetricsContext<'_>) {
         /// Always 1. If the node is down, this metric is absent, and the Prometheus `up` metric is 0.
         #[serde(skip)]
         up: u8 = 1 => gauge("redis_up");
@@ -22,8 +22,8 @@ metrics! {
     }
 
     /// Text fields from other sections, exported as Prometheus labels.
-    pub struct Description(source: &Source<'_>) with {
-        let Source { server, settings, .. } = source;
+    pub struct Description(source: &MetricsContext<'_>) with {
+        let MetricsContext { server, settings, .. } = source;
         let has_data = server.sentinel.is_none();
         let is_valkey = settings.identity == Identity::Valkey;
     } {
@@ -45,7 +45,7 @@ metrics! {
         info: u8 = 1 => gauge("redis_instance_info");
     }
 
-    pub struct Config(source: &Source<'_>) with {
+    pub struct Config(source: &MetricsContext<'_>) with {
         let settings = source.settings;
         let limits = &settings.buffer_limits;
         let classes = [("normal", limits.normal), ("slave", limits.replica), ("pubsub", limits.pubsub)];

@@ -1,6 +1,6 @@
 //! The Keyspace section of INFO.
 
-use super::{Reader, Source};
+use super::{RequesterKind, MetricsContext};
 use ::keyspace::Db;
 use config::Identity;
 
@@ -8,9 +8,9 @@ use config::Identity;
 const EMPTY_DATABASES_MAX: usize = 16;
 
 metrics! {
-    pub struct Keyspace(source: &Source<'_>) with {
+    pub struct Keyspace(source: &MetricsContext<'_>) with {
         let all = source.server.data.keyspace().dbs();
-        let first = if source.reader == Reader::Http { all.len().min(EMPTY_DATABASES_MAX) } else { 0 };
+        let first = if source.reader == RequesterKind::Http { all.len().min(EMPTY_DATABASES_MAX) } else { 0 };
     } {
         /// The databases with keys.
         databases: Vec<Database> = all.iter().filter(|db| db.visible_len() > 0).map(|db| Database::read(source, db)).collect()
@@ -23,7 +23,7 @@ metrics! {
             => plain().not_in_info();
     }
 
-    pub struct Database(source: &Source<'_>, table: &Db) {
+    pub struct Database(source: &MetricsContext<'_>, table: &Db) {
         db: String = format!("db{}", table.index()) => label("db").names_line("");
         /// Keys in a database.
         keys: usize = table.visible_len() => gauge("redis_db_keys");

@@ -1,13 +1,13 @@
 //! The Memory section of INFO.
 
-use super::Source;
+use super::MetricsContext;
 use super::values::{Decimal, HumanBytes, Percent};
-use config::container::{self, Container};
+use config::container::{self, ProcessCgroups};
 use keyspace::compression::CompressionTotals;
 use node::Server;
 use os::memory;
 use os::work_memory::{LUA, SNAPSHOT};
-use scripting::Scripts;
+use scripting::ScriptingState;
 use std::sync::atomic::Ordering::Relaxed;
 use store::lazyfree;
 
@@ -15,8 +15,8 @@ use store::lazyfree;
 const ALLOCATOR: &str = "mimalloc-3";
 
 metrics! {
-    pub struct Memory(source: &Source<'_>) with {
-        let Source { server, settings, .. } = source;
+    pub struct Memory(source: &MetricsContext<'_>) with {
+        let MetricsContext { server, settings, .. } = source;
         let usage = Usage::now(server);
         let scripts = &server.scripts;
         let libraries = scripts.libraries.current();
@@ -49,7 +49,7 @@ metrics! {
         total_system_memory: u64 = container::system_memory_bytes() => gauge("redis_total_system_memory_bytes");
         total_system_memory_human: HumanBytes = HumanBytes(total_system_memory);
         /// The container's memory limit, or 0 if there is none.
-        container_memory_limit: u64 = Container::own().last_limit_bytes().unwrap_or(0)
+        container_memory_limit: u64 = ProcessCgroups::own().last_limit_bytes().unwrap_or(0)
             => gauge("balas_container_memory_limit_bytes");
         /// The eviction threshold derived from the container's memory limit, or 0 if maxmemory is low enough.
         container_maxmemory: u64 = server.data.limits().ceiling_bytes().unwrap_or(0)
@@ -241,6 +241,6 @@ fn percent(part: u64, whole: u64) -> f64 {
 }
 
 /// Returns the memory used by function libraries, in bytes.
-pub(crate) fn functions_bytes(scripts: &Scripts) -> u64 {
+pub(crate) fn functions_bytes(scripts: &ScriptingState) -> u64 {
     scripts.libraries.current().iter().map(|library| library.memory_bytes() as u64).sum()
 }

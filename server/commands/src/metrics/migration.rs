@@ -1,10 +1,10 @@
 //! The Migration section of INFO: atomic slot migrations.
 
-use super::Source;
+use super::MetricsContext;
 use migration::{Job, Migrations};
 
 metrics! {
-    pub struct Migration(source: &Source<'_>, migrations: &Migrations) with {
+    pub struct Migration(source: &MetricsContext<'_>, migrations: &Migrations) with {
         let running = migrations.running();
         let totals = migrations.totals();
     } {
@@ -22,7 +22,7 @@ metrics! {
         jobs: Vec<RunningMigration> = running.iter().enumerate().map(|(index, job)| RunningMigration::read(source, index, job)).collect();
     }
 
-    pub struct RunningMigration(source: &Source<'_>, index: usize, job: &Job) {
+    pub struct RunningMigration(source: &MetricsContext<'_>, index: usize, job: &Job) {
         #[serde(skip)]
         number: usize = index => plain().names_line("slot_migration");
         name: String = job.name().to_string();
@@ -39,7 +39,7 @@ metrics! {
 
 impl Migration {
     /// Returns the Migration section, or `None` outside cluster mode.
-    pub fn of(source: &Source<'_>) -> Option<Migration> {
+    pub fn of(source: &MetricsContext<'_>) -> Option<Migration> {
         source.server.migrations.as_ref().map(|migrations| Migration::read(source, migrations))
     }
 }

@@ -36,20 +36,20 @@ mod instance;
 use config::Settings;
 use node::Server;
 use os::clock;
-use threads::Loading;
+use threads::LoadingMode;
 
 /// The inputs needed to read metrics.
-pub struct Source<'a> {
+pub struct MetricsContext<'a> {
     pub server: &'a Server,
     pub settings: &'a Settings,
     pub now_ms: i64,
-    pub loading: Loading,
-    pub reader: Reader,
+    pub loading: LoadingMode,
+    pub reader: RequesterKind,
 }
 
 /// The kind of client that requested the metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reader {
+pub enum RequesterKind {
     /// A client that has sent INFO. Expensive metrics that INFO does not show are skipped.
     Client,
     /// A Sentinel that has sent INFO.
@@ -61,7 +61,7 @@ pub enum Reader {
 metrics! {
     /// All metrics. A Sentinel omits the data-related sections. The field comments become the headings of
     /// `docs/reference/metrics.md`.
-    pub struct Metrics(source: &Source<'_>) with {
+    pub struct Metrics(source: &MetricsContext<'_>) with {
         let has_data = source.server.sentinel.is_none();
     } {
         /// Node
@@ -124,12 +124,12 @@ impl Metrics {
     pub fn of(server: &Server) -> Metrics {
         let settings = server.settings();
         let loading = server.data.loading().get();
-        Metrics::read(&Source {
+        Metrics::read(&MetricsContext {
             server,
             settings: &settings,
             now_ms: clock::now_ms(),
             loading,
-            reader: Reader::Http,
+            reader: RequesterKind::Http,
         })
     }
 }

@@ -1,14 +1,14 @@
 //! The Persistence section of INFO.
 
-use super::Source;
-use super::values::{Decimal, Status};
+use super::MetricsContext;
+use super::values::{Decimal, HealthStatus};
 use std::sync::atomic::Ordering::Relaxed;
 use store::RestoreState;
-use threads::Loading;
+use threads::LoadingMode;
 
 metrics! {
-    pub struct Persistence(source: &Source<'_>) with {
-        let Source { server, settings, .. } = source;
+    pub struct Persistence(source: &MetricsContext<'_>) with {
+        let MetricsContext { server, settings, .. } = source;
         let saves = server.disk.saves();
         let aof = server.disk.aof();
         let progress = &server.disk.snapshots().progress;
@@ -19,9 +19,9 @@ metrics! {
         let preserved = server.disk.preserved();
     } {
         /// Whether commands fail because the dataset is being loaded.
-        loading: bool = source.loading == Loading::Alone => gauge("redis_loading_dump_file");
+        loading: bool = source.loading == LoadingMode::Alone => gauge("redis_loading_dump_file");
         /// Whether a new dataset is being loaded while the old one is served.
-        async_loading: bool = source.loading == Loading::Beside => gauge("redis_async_loading");
+        async_loading: bool = source.loading == LoadingMode::Beside => gauge("redis_async_loading");
         current_cow_peak: u64 = snapshot.copied_peak_bytes;
         /// Copy-on-write data for the current snapshot.
         current_cow_size: u64 = snapshot.copied_bytes => gauge("balas_snapshot_copied_bytes");
@@ -43,7 +43,7 @@ metrics! {
         rdb_last_save_time: i64 = saves.last_save_ms() / 1000
             => gauge("redis_rdb_last_save_timestamp_seconds");
         /// 0 if the last save failed, otherwise 1.
-        rdb_last_bgsave_status: Status = Status::ok_or_err(saves.last_bgsave_ok())
+        rdb_last_bgsave_status: HealthStatus = HealthStatus::ok_or_err(saves.last_bgsave_ok())
             => gauge("redis_rdb_last_bgsave_status");
         /// The duration of the last background save, or -1.
         rdb_last_bgsave_time_sec: i64 = rdb_seconds => gauge("redis_rdb_last_bgsave_duration_sec");
@@ -70,13 +70,13 @@ metrics! {
         aof_current_rewrite_time_sec: i64 = if aof_rewrite_in_progress { snapshot.seconds } else { -1 }
             => gauge("redis_aof_current_rewrite_duration_sec");
         /// 0 if the last AOF rewrite failed, otherwise 1.
-        aof_last_bgrewrite_status: Status = Status::ok_or_err(!aof.last_rewrite_failed.load(Relaxed))
+        aof_last_bgrewrite_status: HealthStatus = HealthStatus::ok_or_err(!aof.last_rewrite_failed.load(Relaxed))
             => gauge("redis_aof_last_bgrewrite_status");
         /// AOF rewrites.
         aof_rewrites: u64 = aof.rewrites.load(Relaxed) => counter("balas_aof_rewrites_total");
         aof_rewrites_consecutive_failures: u64 = server.stats.failed_rewrites.load(Relaxed);
         /// 0 if the last AOF write failed, otherwise 1.
-        aof_last_write_status: Status = Status::ok_or_err(saves.aof_write_ok())
+        aof_last_write_status: HealthStatus = HealthStatus::ok_or_err(saves.aof_write_ok())
             => gauge("redis_aof_last_write_status");
         /// Copy-on-write data for the last AOF rewrite.
         aof_last_cow_size: u64 = aof_copied_bytes => gauge("redis_aof_last_cow_size_bytes");
@@ -99,10 +99,10 @@ metrics! {
         #[serde(flatten)]
         append_only_file: Option<Aof> = aof_enabled.then(|| Aof::read(source));
         #[serde(flatten)]
-        load: Option<LoadProgress> = (source.loading != Loading::No).then(|| LoadProgress::read(source));
+        load: Option<LoadProgress> = (source.loading != LoadingMode::No).then(|| LoadProgress::read(source));
     }
 
-    pub struct Aof(source: &Source<'_>) with {
+    pub struct Aof(source: &MetricsContext<'_>) with {
         let aof = source.server.disk.aof();
     } {
         /// The total size of the AOF files.
@@ -120,7 +120,7 @@ metrics! {
     }
 
     /// How much of the dataset has been loaded.
-    pub struct LoadProgress(source: &Source<'_>) with {
+    pub struct LoadProgress(source: &MetricsContext<'_>) with {
         let progress = source.server.disk.saves().loading();
         let began_ms = progress.began_ms();
         let loaded = progress.loaded_bytes();

@@ -1,17 +1,17 @@
 //! The Replication section of INFO, and this node's failover metrics.
 
-use super::values::{Decimal, Status};
-use super::{Reader, Source};
+use super::values::{Decimal, HealthStatus};
+use super::{RequesterKind, MetricsContext};
 use config::ReplicationMode;
 use node::{InSyncReport, Server};
 use os::clock;
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 use replication::{LinkState, Replica as ConnectedReplica, SentinelMonitoring};
 use std::sync::atomic::Ordering::Relaxed;
 
 metrics! {
-    pub struct Replication(source: &Source<'_>) with {
-        let Source { server, settings, .. } = source;
+    pub struct Replication(source: &MetricsContext<'_>) with {
+        let MetricsContext { server, settings, .. } = source;
         let replication = &server.replication;
         let log = server.data.log();
         let history = server.data.history().ids();
@@ -21,8 +21,8 @@ metrics! {
         let commits = server.data.commits();
         let in_sync = InSyncReport::read(settings, replication, server.cluster.as_deref());
         let has_old_keys = server.cluster.is_some() && replication.may_lack_data() && !server.data.keyspace().is_empty();
-        let is_shown = |watched: &SentinelMonitoring<'_>| source.reader == Reader::Sentinel || watched.is_watched();
-        let watch_state = |watched: SentinelMonitoring<'_>| match source.reader == Reader::Sentinel {
+        let is_shown = |watched: &SentinelMonitoring<'_>| source.reader == RequesterKind::Sentinel || watched.is_watched();
+        let watch_state = |watched: SentinelMonitoring<'_>| match source.reader == RequesterKind::Sentinel {
             true => watched.state(&server.acl).for_sentinel(None).to_string(),
             false => watched.state(&server.acl).to_string(),
         };
@@ -61,7 +61,7 @@ metrics! {
         restart_wait: Option<&'static str> = match &server.cluster {
             Some(cluster) => cluster.routing().restart_wait,
             None => replication.watched().and_then(|watched| watched.restart_wait()),
-        }.map(RestartWait::name);
+        }.map(RestartWaitReason::name);
         replication_mode: &'static str = if settings.replication_mode == ReplicationMode::Sync { "sync" } else { "async" };
         in_sync_status: &'static str = in_sync.status;
         /// Whether this node's shard replicates synchronously.
@@ -86,8 +86,8 @@ metrics! {
     }
 
     /// The metrics that only a replica has.
-    pub struct ReplicaStatus(source: &Source<'_>, address: (String, u16)) with {
-        let Source { server, settings, .. } = source;
+    pub struct ReplicaStatus(source: &MetricsContext<'_>, address: (String, u16)) with {
+        let MetricsContext { server, settings, .. } = source;
         let replication = &server.replication;
         let failure = server.replication.failure();
         let down_since_ms = replication.link_down_since_ms();
@@ -115,7 +115,7 @@ metrics! {
     }
 
     /// The link to the master.
-    pub struct Link(source: &Source<'_>, address: (String, u16)) with {
+    pub struct Link(source: &MetricsContext<'_>, address: (String, u16)) with {
         let replication = &source.server.replication;
         let offset = source.server.data.log().end();
         let is_up = !replication.is_link_down();
@@ -123,7 +123,7 @@ metrics! {
         master_host: String = address.0 => label("master_host");
         master_port: u16 = address.1 => label("master_port");
         /// Whether the link to the master is up.
-        master_link_status: Status = Status::new(is_up, "up", "down") => gauge("redis_master_link_up");
+        master_link_status: HealthStatus = HealthStatus::new(is_up, "up", "down") => gauge("redis_master_link_up");
         /// The time since data was last received from the master, or -1 if the link is down.
         master_last_io_seconds_ago: i64 = if is_up { seconds_since(replication.master_io_ms()) } else { -1 }
             => gauge("redis_master_last_io_seconds_ago");
@@ -173,7 +173,7 @@ metrics! {
     }
 
     /// The failovers in which this node has replaced its master.
-    pub struct Failovers(source: &Source<'_>) with {
+    pub struct Failovers(source: &MetricsContext<'_>) with {
         let all = match &source.server.cluster {
             Some(cluster) => cluster.view(|machine| machine.failovers()),
             None => source.server.replication.failovers(),

@@ -1,9 +1,9 @@
 //! The Search section of INFO.
 
-use super::Source;
+use super::MetricsContext;
 
 metrics! {
-    pub struct Search(source: &Source<'_>) with {
+    pub struct Search(source: &MetricsContext<'_>) with {
         let indexes = source.server.data.indexes().current();
     } {
         /// Search indexes.
@@ -27,7 +27,7 @@ metrics! {
 
 impl Search {
     /// Returns the Search section, or `None` if this node has no search indexes.
-    pub fn of(source: &Source<'_>) -> Option<Search> {
+    pub fn of(source: &MetricsContext<'_>) -> Option<Search> {
         source.server.data.indexes().is_any().then(|| Search::read(source))
     }
 }

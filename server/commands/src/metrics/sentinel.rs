@@ -1,6 +1,6 @@
 //! The Sentinel section of INFO.
 
-use super::Source;
+use super::MetricsContext;
 use ::sentinel::{MasterSummary, PendingScript, Summary};
 
 metrics! {
@@ -91,7 +91,7 @@ metrics! {
 
 impl Sentinel {
     /// Returns the Sentinel section, or `None` if this process is not a Sentinel.
-    pub fn of(source: &Source<'_>) -> Option<Sentinel> {
+    pub fn of(source: &MetricsContext<'_>) -> Option<Sentinel> {
         let sentinel = source.server.sentinel.as_ref()?;
         let pending = sentinel.pending_scripts();
         let scripts: Vec<_> = pending.iter().map(|(script, _)| script).collect();

@@ -1,7 +1,7 @@
 //! The Server and CPU sections of INFO.
 
 use super::values::Decimal;
-use super::{Reader, Source};
+use super::{RequesterKind, MetricsContext};
 use config::{Identity, Settings};
 use os::{clock, identity, limits, supervised};
 use std::path::Path;
@@ -13,8 +13,8 @@ pub(super) const BUILD_ID: &str = "0000000000000000";
 
 metrics! {
     /// The Server section.
-    pub struct Process(source: &Source<'_>) with {
-        let Source { server, settings, now_ms, .. } = source;
+    pub struct Process(source: &MetricsContext<'_>) with {
+        let MetricsContext { server, settings, now_ms, .. } = source;
         let is_valkey = settings.identity == Identity::Valkey;
     } {
         redis_version: &'static str = identity::version_of(Identity::Redis);
@@ -71,10 +71,10 @@ metrics! {
         port: Option<u16> = tcp_port;
     }
 
-    pub struct Cpu(source: &Source<'_>) with {
+    pub struct Cpu(source: &MetricsContext<'_>) with {
         let own = limits::cpu_of_process();
         let children = limits::cpu_of_children();
-        let thread = if source.reader == Reader::Http { limits::cpu_of_first_io_thread() } else { limits::cpu_of_thread() };
+        let thread = if source.reader == RequesterKind::Http { limits::cpu_of_first_io_thread() } else { limits::cpu_of_thread() };
     } {
         /// System CPU time used by the process.
         used_cpu_sys: Decimal<6> = Decimal(own.system) => counter("redis_cpu_sys_seconds_total");

@@ -1,16 +1,16 @@
 //! The Balas-specific Setup section of INFO: configuration that would not survive a restart or reconnect.
 
-use super::Source;
+use super::MetricsContext;
 use super::values::safe_name;
 use os::clock;
-use persistence::index_catalog::{Catalog, Kind, Record};
+use persistence::index_catalog::{Catalog, RecordKind, Record};
 use protocol::reply::write_command;
 use sha1::{Digest, Sha1};
 use std::sync::atomic::Ordering::Relaxed;
 
 metrics! {
     /// Lists in this section are space-separated.
-    pub struct Setup(source: &Source<'_>) with {
+    pub struct Setup(source: &MetricsContext<'_>) with {
         let config = &source.server.config;
         let acl = &source.server.acl;
     } {
@@ -33,10 +33,10 @@ metrics! {
 /// definition and aliases.
 fn index_digests(catalog: &Catalog) -> String {
     let digest = |(name, record): (&[u8], &Record)| {
-        let words = record.words.iter().map(Vec::as_slice).chain(catalog.names_for(Kind::Alias, name));
+        let words = record.words.iter().map(Vec::as_slice).chain(catalog.names_for(RecordKind::Alias, name));
         let mut bytes = Vec::new();
         write_command(&mut bytes, Vec::from_iter(words).into_iter());
         String::from_iter(Sha1::digest(bytes)[..4].iter().map(|byte| format!("{byte:02x}")))
     };
-    Vec::from_iter(catalog.iter(Kind::Index).map(digest)).join(" ")
+    Vec::from_iter(catalog.iter(RecordKind::Index).map(digest)).join(" ")
 }

@@ -1,6 +1,6 @@
 //! The Stats and Debug sections of INFO.
 
-use super::Source;
+use super::MetricsContext;
 use super::values::Decimal;
 use crate::keys::migrate;
 use acl::Reason;
@@ -9,7 +9,7 @@ use session::SubscriptionKind;
 use std::sync::atomic::Ordering::Relaxed;
 
 metrics! {
-    pub struct Stats(source: &Source<'_>) with {
+    pub struct Stats(source: &MetricsContext<'_>) with {
         let server = source.server;
         let stats = &server.stats;
         let data = &server.data;
@@ -159,7 +159,7 @@ metrics! {
     }
 
     /// The Debug section: event loop timings.
-    pub struct EventLoop(source: &Source<'_>) with {
+    pub struct EventLoop(source: &MetricsContext<'_>) with {
         let stats = &source.server.stats;
     } {
         eventloop_duration_aof_sum: u64 = stats.sum(|t| &t.aof_nanos) / 1000;

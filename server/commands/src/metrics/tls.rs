@@ -1,11 +1,11 @@
 //! The TLS section of INFO, with Valkey's field names.
 
-use super::Source;
+use super::MetricsContext;
 use os::seconds_left;
 use transport::CertificateSummary;
 
 metrics! {
-    pub struct Tls(source: &Source<'_>) with {
+    pub struct Tls(source: &MetricsContext<'_>) with {
         let context = source.server.tls.context();
         let all = context.as_deref().map_or([None; 3], |tls| {
             [&tls.server_certificate, &tls.client_certificate, &tls.trusted_certificate].map(Option::as_ref)

@@ -1,6 +1,6 @@
 //! The Balas-specific Users section of INFO: resource usage per ACL user.
 
-use super::Source;
+use super::MetricsContext;
 use super::values::safe_name;
 use acl::User as AclUser;
 use std::sync::atomic::Ordering::Relaxed;
@@ -38,7 +38,7 @@ metrics! {
 }
 
 impl User {
-    pub fn all(source: &Source<'_>) -> Vec<User> {
+    pub fn all(source: &MetricsContext<'_>) -> Vec<User> {
         source.server.acl.users().iter().map(|user| User::read(user)).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! The value types of metrics.
 
-use super::declare::{Metric, RowValue, Value, View};
+use super::declare::{Metric, RowValue, Value, MetricVisitor};
 use config::text_of;
 use os::breaks_line;
 use serde::Serialize;
@@ -10,7 +10,7 @@ use std::fmt::{self, Display};
 macro_rules! shown {
     ($($type:ty),* => |$this:ident| $value:expr) => {$(
         impl RowValue for $type {
-            fn show_as(&self, metric: &'static Metric, view: &mut dyn View) {
+            fn show_as(&self, metric: &'static Metric, view: &mut dyn MetricVisitor) {
                 let $this = self;
                 view.metric(metric, $value);
             }
@@ -22,8 +22,8 @@ shown!(bool, u8, u16, u32, u64, i64 => |number| Value::Integer(i128::from(*numbe
 shown!(i128 => |number| Value::Integer(*number));
 shown!(usize => |number| Value::Integer(*number as i128));
 shown!(&'static str, String, Percent, HumanBytes => |text| Value::Text(text));
-shown!(Status => |status| Value::Status { word: status.word, is_good: status.is_good });
-shown!(Counts => |counts| Value::Named(&counts.0));
+shown!(HealthStatus => |status| Value::Status { word: status.word, is_good: status.is_good });
+shown!(NamedCounters => |counts| Value::Named(&counts.0));
 shown!(Percentiles => |percentiles| Value::Percentiles(percentiles));
 shown!(Histogram => |histogram| Value::Histogram(histogram));
 
@@ -32,7 +32,7 @@ shown!(Histogram => |histogram| Value::Histogram(histogram));
 pub struct Decimal<const DECIMALS: usize>(pub f64);
 
 impl<const DECIMALS: usize> RowValue for Decimal<DECIMALS> {
-    fn show_as(&self, metric: &'static Metric, view: &mut dyn View) {
+    fn show_as(&self, metric: &'static Metric, view: &mut dyn MetricVisitor) {
         view.metric(metric, Value::Decimal { number: self.0, decimals: DECIMALS });
     }
 }
@@ -71,26 +71,26 @@ impl Serialize for HumanBytes {
 /// A health status, with the word that INFO shows for it.
 #[derive(Clone, Copy, Serialize)]
 #[serde(transparent)]
-pub struct Status {
+pub struct HealthStatus {
     pub word: &'static str,
     #[serde(skip)]
     pub is_good: bool,
 }
 
-impl Status {
-    pub fn new(is_good: bool, good: &'static str, bad: &'static str) -> Status {
-        Status { word: if is_good { good } else { bad }, is_good }
+impl HealthStatus {
+    pub fn new(is_good: bool, good: &'static str, bad: &'static str) -> HealthStatus {
+        HealthStatus { word: if is_good { good } else { bad }, is_good }
     }
 
-    pub fn ok_or_err(is_ok: bool) -> Status {
-        Status::new(is_ok, "ok", "err")
+    pub fn ok_or_err(is_ok: bool) -> HealthStatus {
+        HealthStatus::new(is_ok, "ok", "err")
     }
 }
 
 /// A list of named counters.
-pub struct Counts(pub Vec<(String, u64)>);
+pub struct NamedCounters(pub Vec<(String, u64)>);
 
-impl Serialize for Counts {
+impl Serialize for NamedCounters {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.0.iter().map(|(name, count)| (name, count)))
     }
@@ -98,7 +98,7 @@ impl Serialize for Counts {
 
 /// A command's call count and total execution time.
 #[derive(Clone, Copy, Default, Serialize)]
-pub struct Total {
+pub struct CallTotals {
     pub calls: u64,
     pub usec: u64,
 }
@@ -109,7 +109,7 @@ pub struct Percentiles {
     /// Pairs of a percentile and its latency in microseconds.
     pub usec: Vec<(f64, f64)>,
     #[serde(skip)]
-    pub total: Total,
+    pub total: CallTotals,
 }
 
 /// A command's latency distribution.
@@ -118,7 +118,7 @@ pub struct Histogram {
     /// Cumulative buckets: an upper bound in microseconds, and the number of calls within it.
     pub buckets: Vec<(u64, u64)>,
     #[serde(flatten)]
-    pub total: Total,
+    pub total: CallTotals,
 }
 
 /// Sanitizes client-supplied text for use in an INFO field name. As in Redis, special characters are replaced with `_`.

@@ -4,7 +4,7 @@
 
 use crate::common::prelude::*;
 use crate::exec::Batch;
-use crate::exec::timer::Timer;
+use crate::exec::timer::CommandTimer;
 use crate::scripting::run::{ScriptCall, run};
 use crate::scripting::sandbox::Sandbox;
 use command_table::Command;
@@ -12,8 +12,8 @@ use node::Server;
 use os::log;
 use protocol::{ArgVec, Argv, Reply};
 use scripting::Script;
-use scripting::engine::Code;
-use session::{Mail, Session, Wait};
+use scripting::engine::Callable;
+use session::{Mail, Session, WaitCondition};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use store::{Effects, Keys, SlotGuards};
@@ -42,7 +42,7 @@ impl Drop for DebugSessionPermit {
 }
 
 /// The EVAL command being debugged.
-struct Eval {
+struct DebuggedEval {
     session: Session,
     command: &'static Command,
     argv: ArgVec,
@@ -66,7 +66,7 @@ pub(super) fn start(
     let counted = DebugSessionPermit::new().ok_or(NO_RESOURCES)?;
     let mut session = cx.session.copy_for_commands();
     session.attach_debugger(cx.session.take_debugger().ok_or(NO_RESOURCES)?);
-    let eval = Eval { session, command: cx.command, argv: argv.into(), numkeys, script, read_only };
+    let eval = DebuggedEval { session, command: cx.command, argv: argv.into(), numkeys, script, read_only };
     let server = cx.server.clone();
     let thread = cx.session.thread();
     let client = cx.session.id();
@@ -78,11 +78,11 @@ pub(super) fn start(
         server.mailboxes.post(thread, Mail::unblock(client, reply));
     });
     spawned.map_err(|_| NO_RESOURCES)?;
-    cx.wait = Some(Wait::HandedOver);
+    cx.wait = Some(WaitCondition::HandedOver);
     Ok(())
 }
 
-impl Eval {
+impl DebuggedEval {
     /// Runs the script, and returns its reply.
     fn run_on_copy_of(mut self, original: &Arc<Server>) -> Vec<u8> {
         let sandbox = Sandbox::new(original.clone());
@@ -104,7 +104,7 @@ impl Eval {
         keys.unlock();
         drop(exclusive);
         let mut exclusive = server.gate.enter_exclusive();
-        let mut timer = Timer::start();
+        let mut timer = CommandTimer::start();
         let mut cx = Cx {
             server,
             settings: &batch.settings,
@@ -129,7 +129,7 @@ impl Eval {
             busy_server: None,
         };
         let task = ScriptCall {
-            code: Code::Script(&self.script),
+            code: Callable::Script(&self.script),
             flags: self.script.flags,
             reach: self.script.reach(),
             read_only: self.read_only,

@@ -4,10 +4,10 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::scripting::run::{ScriptCall, run};
 use crate::scripting::{debug_session, wrapped};
-use command_table::secrets::{self, Secrets};
+use command_table::secrets::{self, SecretArgs};
 use persistence::aof::wrapped::WrappedCommand;
 use protocol::Argv;
-use scripting::engine::Code;
+use scripting::engine::Callable;
 use scripting::{Retention, Script, Sha};
 use session::{ClientMode, ConnRequest};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ fn run_script(
         return debug_session::start(cx, script, argv, keys.len(), read_only);
     }
     let task = ScriptCall {
-        code: Code::Script(&script),
+        code: Callable::Script(&script),
         flags: script.flags,
         reach: script.reach(),
         read_only,
@@ -166,7 +166,7 @@ fn script_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 const SCRIPT: &[CommandSpec] = &[
     row::scripting("load", 3, flags!(NOSCRIPT | STALE), script_load)
-        .secrets(Secrets::At(|argv| secrets::of_script(argv, 2)))
+        .secrets(SecretArgs::At(|argv| secrets::of_script(argv, 2)))
         .since("2.6.0")
         .summary("Caches a script for EVALSHA, and returns its SHA-1 digest.")
         .complexity("O(B) to compile B bytes.")
@@ -213,7 +213,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         eval,
     )
     .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RW | ACCESS | UPDATE))])
-    .secrets(Secrets::At(|argv| secrets::of_script(argv, 1)))
+    .secrets(SecretArgs::At(|argv| secrets::of_script(argv, 1)))
     .since("2.6.0")
     .summary("Runs a Lua script.")
     .complexity("The time of the Lua code and the commands that it calls.")
@@ -236,7 +236,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         eval_ro,
     )
     .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
-    .secrets(Secrets::At(|argv| secrets::of_script(argv, 1)))
+    .secrets(SecretArgs::At(|argv| secrets::of_script(argv, 1)))
     .since("7.0.0")
     .summary("Runs a read-only Lua script.")
     .complexity("The time of the Lua code and the commands that it calls.")

@@ -4,13 +4,13 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::scripting::eval::keys_and_args;
 use crate::scripting::run::{ScriptCall, run};
-use command_table::secrets::{self, Secrets};
+use command_table::secrets::{self, SecretArgs};
 use config::Identity;
 use os::{clock, log};
 use persistence::rdb::{functions, library};
 use protocol::glob;
 use protocol::number::parse_i64;
-use scripting::engine::Code;
+use scripting::engine::Callable;
 use scripting::{LIBRARY_LOAD_TIMEOUT_MS, Library, LibrarySet, ScriptFlags};
 
 fn call(cx: &mut Cx<'_>, args: &mut Args<'_>, read_only: bool) -> HandlerResult {
@@ -21,7 +21,7 @@ fn call(cx: &mut Cx<'_>, args: &mut Args<'_>, read_only: bool) -> HandlerResult 
     let (keys, args) = keys_and_args(argv, numkeys)?;
     let function = &library.functions[at];
     let task = ScriptCall {
-        code: Code::Function(&library, &function.name),
+        code: Callable::Function(&library, &function.name),
         flags: function.flags,
         reach: function.reach,
         read_only,
@@ -272,7 +272,7 @@ fn function_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 const FUNCTION: &[CommandSpec] = &[
     row::scripting("load", -3, flags!(NOSCRIPT | WRITE | DENYOOM | EXCLUSIVE), load)
-        .secrets(Secrets::At(|argv| secrets::of_script(argv, argv.len() - 1)))
+        .secrets(SecretArgs::At(|argv| secrets::of_script(argv, argv.len() - 1)))
         .since("7.0.0")
         .summary("Loads a library of Lua functions.")
         .complexity("O(B) to compile B bytes, plus the time that the library's top level runs.")

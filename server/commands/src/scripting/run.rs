@@ -8,8 +8,8 @@ use acl::Context;
 use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots, table};
 use os::{clock, identity, log};
 use protocol::{Argv, ErrorKind, Reply, ReplyError, Resp, Slot};
-use scripting::engine::{self, CallResult, Code, Host, Job, RunResult, TickResult};
-use scripting::{KeyReach, ScriptFlags, UNBOUNDED};
+use scripting::engine::{self, CallResult, Callable, Host, ScriptInvocation, RunResult, TickResult};
+use scripting::{KeyAccessScope, ScriptFlags, UNBOUNDED};
 use session::{Debugger, ExclusiveAccess, SessionFlags};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ const OTHER_SLOT: CallResult =
 
 /// A script or function to run, with its arguments.
 pub(super) struct ScriptCall<'a> {
-    pub code: Code<'a>,
+    pub code: Callable<'a>,
     pub flags: ScriptFlags,
-    pub reach: KeyReach,
+    pub reach: KeyAccessScope,
     /// True for EVAL_RO, EVALSHA_RO and FCALL_RO.
     pub read_only: bool,
     pub argv: Argv<'a>,
@@ -36,7 +36,7 @@ pub(super) struct ScriptCall<'a> {
 
 impl ScriptCall<'_> {
     fn is_eval(&self) -> bool {
-        matches!(self.code, Code::Script(_))
+        matches!(self.code, Callable::Script(_))
     }
 
     fn may_cross_slots(&self) -> bool {
@@ -63,13 +63,13 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyErr
     cx.in_transaction = true;
     cx.in_script = true;
     let mut run = ScriptRun::new(cx, task);
-    if let Code::Script(script) = task.code {
+    if let Callable::Script(script) = task.code {
         run.debugger = run.cx.session.take_debugger();
         if let Some(debugger) = &mut run.debugger {
             debugger.begin(script.code());
         }
     }
-    let job = Job { code: task.code, keys: task.keys, args: task.args };
+    let job = ScriptInvocation { code: task.code, keys: task.keys, args: task.args };
     let server = run.cx.server;
     let ended = engine::with(&server.scripts, |engine| engine.run(&server.scripts, &mut run, &job));
     run.cx.keys.effects().note_slot(run.slot.filter(|_| !run.may_cross));
@@ -114,12 +114,12 @@ fn must_run_alone(cx: &Cx<'_>, task: &ScriptCall<'_>) -> bool {
     match task.reach {
         // A client in a debugging session can run any command.
         _ if cx.session.debugger().is_some() => true,
-        KeyReach::Everything => true,
+        KeyAccessScope::Everything => true,
         // A script can run concurrently only if it declares a key, because other clients detect a slow script through
         // the slot locks that it holds.
-        KeyReach::DeclaredKeys if !task.keys.is_empty() => false,
-        KeyReach::NamedKeys if is_confined_to_slot(cx, task) => false,
-        KeyReach::DeclaredKeys | KeyReach::NamedKeys => {
+        KeyAccessScope::DeclaredKeys if !task.keys.is_empty() => false,
+        KeyAccessScope::NamedKeys if is_confined_to_slot(cx, task) => false,
+        KeyAccessScope::DeclaredKeys | KeyAccessScope::NamedKeys => {
             let has_other_threads = cx.server.gate.threads() > 1;
             // On a single thread, exclusive access is never requested, so update the counter here. With several
             // threads, the counter is updated when access is granted.

@@ -8,7 +8,7 @@ use crate::common::readable_patterns;
 use indexing::{Cursor, CursorOwner, Deadline, Query, SearchError, SearchService, SearchTarget};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};
-use search::{Aggregation, HybridSearch, Table};
+use search::{Aggregation, HybridSearch, ResultTable};
 use std::sync::Arc;
 use store::LiveIndex;
 
@@ -32,7 +32,7 @@ fn aggregate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn reply_page(
-    (page, id): (Table, u64),
+    (page, id): (ResultTable, u64),
     deadline: &Deadline,
     out: &mut Vec<u8>,
     resp: Resp,

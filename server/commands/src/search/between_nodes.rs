@@ -6,10 +6,10 @@ use super::common::{
 use super::permissions::IndexOperation;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
-use indexing::{Deadline, JobKind, Profile, Query, SearchError, ShardRequest};
+use indexing::{Deadline, JobKind, ProfileRequest, Query, SearchError, ShardRequest};
 use persistence::index_catalog::Catalog;
 use protocol::{ArgVec, Reply, Resp};
-use search::{Aggregation, Request, SpellCheck, TagValues};
+use search::{Aggregation, Request, SpellCheckRequest, TagValsRequest};
 use std::sync::Arc;
 use store::{IndexAccess, LiveIndex};
 
@@ -41,9 +41,9 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         "INFO" => answer_info,
         Aggregation::NAME => answer::<Aggregation>,
         Request::NAME => answer::<Request>,
-        TagValues::NAME => answer::<TagValues>,
-        SpellCheck::NAME => answer::<SpellCheck>,
-        Profile::NAME => answer::<Profile>,
+        TagValsRequest::NAME => answer::<TagValsRequest>,
+        SpellCheckRequest::NAME => answer::<SpellCheckRequest>,
+        ProfileRequest::NAME => answer::<ProfileRequest>,
         _ => return Err(ReplyError::SYNTAX),
     };
     let name = args.bytes()?;

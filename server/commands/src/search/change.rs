@@ -5,21 +5,21 @@ use super::common::{merge, unknown_index};
 use super::permissions::{self, IndexOperation};
 use crate::common::prelude::*;
 use indexing::{JobKind, SearchError};
-use persistence::index_catalog::{Catalog, Edit, Kind};
+use persistence::index_catalog::{Catalog, Edit, RecordKind};
 use protocol::{Reply, Resp};
 use search::Definition;
-use session::Wait;
+use session::WaitCondition;
 use store::IndexSet;
 
 /// The catalog edits, and the integer to reply with (`None` replies OK).
-pub(super) type Change = Result<(Vec<Edit>, Option<usize>), ReplyError>;
+pub(super) type CatalogEditResult = Result<(Vec<Edit>, Option<usize>), ReplyError>;
 
 /// Applies the catalog change that `edit` computes, if the user may modify every index or alias in `names`.
 pub(super) fn change(
     cx: &mut Cx<'_>,
     args: &Args<'_>,
     names: &[&[u8]],
-    edit: impl FnOnce(&IndexSet) -> Change + Send + 'static,
+    edit: impl FnOnce(&IndexSet) -> CatalogEditResult + Send + 'static,
 ) -> HandlerResult {
     let set = cx.server.data.indexes().current();
     for index in names.iter().filter_map(|name| set.resolve(name)) {
@@ -36,7 +36,7 @@ pub(super) fn change(
         // Skip records that would not change, such as untouched parts of a word list. Only a change coordinated with
         // other masters must rewrite them.
         edits.retain(|(kind, name, words)| {
-            *kind == Kind::Alias || set.catalog.get(*kind, name).is_none_or(|own| own.words != *words)
+            *kind == RecordKind::Alias || set.catalog.get(*kind, name).is_none_or(|own| own.words != *words)
         });
         drop(set);
         merge(cx, Catalog::of_edits(edits, cx.server.searches.next_version()));
@@ -56,7 +56,7 @@ pub(super) fn change(
         reply(&mut Reply::new(out, Resp::V2), count);
         Ok(())
     })?;
-    cx.wait = Some(Wait::Search);
+    cx.wait = Some(WaitCondition::Search);
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use os::clock;
 use persistence::aof::wrapped;
 use persistence::index_catalog::Catalog;
 use protocol::ArgVec;
-use session::Wait;
+use session::WaitCondition;
 use stats::LogKind;
 use std::sync::Arc;
 use store::{IndexAccess, LiveIndex};
@@ -131,7 +131,7 @@ pub(super) fn reply_later(
         }
         result
     })?;
-    cx.wait = Some(Wait::Search);
+    cx.wait = Some(WaitCondition::Search);
     Ok(())
 }
 

@@ -9,12 +9,12 @@ use super::syntax;
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
 use indexing::{JobKind, SearchError};
-use persistence::index_catalog::{Catalog, Edit, FIRST_RESERVED_ALIAS, Kind};
+use persistence::index_catalog::{Catalog, Edit, FIRST_RESERVED_ALIAS, RecordKind};
 use protocol::{ArgVec, Reply, Resp};
 use search::Definition;
 
 fn defining(definition: &Definition) -> Vec<Edit> {
-    vec![(Kind::Index, definition.name().to_vec(), definition.arguments().split_off(1))]
+    vec![(RecordKind::Index, definition.name().to_vec(), definition.arguments().split_off(1))]
 }
 
 fn create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -106,7 +106,7 @@ fn set_alias(cx: &mut Cx<'_>, args: &mut Args<'_>, replaces: bool) -> HandlerRes
         if set.get(&alias).is_some() {
             return Err(ReplyError::of_state("Alias conflicts with an existing index name"));
         }
-        Ok((vec![(Kind::Alias, alias, vec![name])], None))
+        Ok((vec![(RecordKind::Alias, alias, vec![name])], None))
     })
 }
 
@@ -117,8 +117,8 @@ fn aliasadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn aliasdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let alias = args.bytes()?.to_vec();
     change(cx, args, &[args.argv().get(1)], move |set| {
-        set.catalog.get(Kind::Alias, &alias).ok_or(ReplyError::of_state("Alias does not exist"))?;
-        Ok((vec![(Kind::Alias, alias, Vec::new())], None))
+        set.catalog.get(RecordKind::Alias, &alias).ok_or(ReplyError::of_state("Alias does not exist"))?;
+        Ok((vec![(RecordKind::Alias, alias, Vec::new())], None))
     })
 }
 
@@ -127,8 +127,8 @@ fn aliaslist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let set = cx.server.data.indexes().current();
     let index = set.get(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
     permissions::check(cx, args, &index.definition, IndexOperation::Inspect)?;
-    cx.reply.set(set.catalog.names_for(Kind::Alias, name).count());
-    set.catalog.names_for(Kind::Alias, name).for_each(|alias| cx.reply.bulk(alias));
+    cx.reply.set(set.catalog.names_for(RecordKind::Alias, name).count());
+    set.catalog.names_for(RecordKind::Alias, name).for_each(|alias| cx.reply.bulk(alias));
     Ok(())
 }
 

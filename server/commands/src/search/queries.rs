@@ -7,9 +7,9 @@ use super::permissions::{self, IndexOperation};
 use super::syntax;
 use crate::common::prelude::*;
 use indexing::{Deadline, Query, SearchError, SearchService, SearchTarget};
-use persistence::index_catalog::Kind;
+use persistence::index_catalog::RecordKind;
 use protocol::{Reply, Resp};
-use search::{Aggregation, Request, SpellCheck, TagValues};
+use search::{Aggregation, Request, SpellCheckRequest, TagValsRequest};
 use std::slice;
 
 fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -98,20 +98,20 @@ fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn tag_values(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let query = query::<TagValues>(cx, args)?;
+    let query = query::<TagValsRequest>(cx, args)?;
     let is_resp3 = cx.reply.resp == Resp::V3;
     run(cx, &query.index.clone(), move |searches, place, out| {
-        searches.ask(&query, place).map(|shards| TagValues::reply(shards, out, is_resp3))
+        searches.ask(&query, place).map(|shards| TagValsRequest::reply(shards, out, is_resp3))
     })
 }
 
 fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let query = query::<SpellCheck>(cx, args)?;
+    let query = query::<SpellCheckRequest>(cx, args)?;
     let is_resp3 = cx.reply.resp == Resp::V3;
     let set = cx.server.data.indexes().current();
     let dictionary = |name: &Vec<u8>| {
         permissions::check_prefixes(cx, args, std::slice::from_ref(name), IndexOperation::Inspect)?;
-        let list = Some(set.catalog.list(Kind::Dictionary, name)).filter(|list| !list.is_empty());
+        let list = Some(set.catalog.list(RecordKind::Dictionary, name)).filter(|list| !list.is_empty());
         list.ok_or_else(|| ReplyError::new([b"Dict does not exist: ", &name[..]].concat()))
     };
     let included = query.request.included.iter().map(dictionary).collect::<Result<Vec<_>, _>>()?;

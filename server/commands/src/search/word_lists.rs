@@ -4,7 +4,7 @@ use super::change::{change, change_index};
 use super::common::find;
 use super::permissions::{self, IndexOperation};
 use crate::common::prelude::*;
-use persistence::index_catalog::Kind;
+use persistence::index_catalog::RecordKind;
 
 const FULL: ReplyError = ReplyError::fixed(
     "ERR A dictionary or an index's synonyms are limited to about 16 MB, and a synonym group to 256 KB",
@@ -17,13 +17,13 @@ fn synupdate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     args.flag("SKIPINITIALSCAN");
     let terms: Vec<_> = args.rest().map(|term| search::lower_case(term.to_vec())).collect();
     change_index(cx, args, move |catalog, definition| {
-        catalog.list(Kind::Synonyms, definition.name()).adding_synonyms(&group, &terms).ok_or(FULL)
+        catalog.list(RecordKind::Synonyms, definition.name()).adding_synonyms(&group, &terms).ok_or(FULL)
     })
 }
 
 fn syndump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, IndexOperation::Inspect)?;
-    let list = cx.server.data.indexes().current().catalog.list(Kind::Synonyms, index.definition.name());
+    let list = cx.server.data.indexes().current().catalog.list(RecordKind::Synonyms, index.definition.name());
     let terms = list.groups_by_term();
     cx.reply.map(terms.len());
     for (term, groups) in terms {
@@ -40,7 +40,7 @@ fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> Handle
     permissions::check_prefixes(cx, args, std::slice::from_ref(&name), IndexOperation::Change)?;
     change(cx, args, &[], move |set| {
         let (edits, count) =
-            set.catalog.list(Kind::Dictionary, &name).changing_terms(&terms, adds).ok_or(FULL)?;
+            set.catalog.list(RecordKind::Dictionary, &name).changing_terms(&terms, adds).ok_or(FULL)?;
         Ok((edits, Some(count)))
     })
 }
@@ -48,7 +48,7 @@ fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> Handle
 fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = args.bytes()?;
     permissions::check_prefixes(cx, args, &[name.to_vec()], IndexOperation::Inspect)?;
-    let list = cx.server.data.indexes().current().catalog.list(Kind::Dictionary, name);
+    let list = cx.server.data.indexes().current().catalog.list(RecordKind::Dictionary, name);
     let mut terms = Vec::from_iter(list.terms());
     terms.sort_unstable();
     cx.reply.set(terms.len());

@@ -8,5 +8,5 @@ pub(crate) mod set;
 mod source;
 mod stream;
 mod string;
-mod timed;
+mod field_expiry;
 pub(crate) mod zset;

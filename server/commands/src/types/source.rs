@@ -1,4 +1,4 @@
-//! `Source`, an input to a union, intersection or difference, which is either a set or a sorted set. This module also
+//! `SetOperand`, an input to a union, intersection or difference, which is either a set or a sorted set. This module also
 //! implements the difference operation.
 
 use foldhash::HashSet;
@@ -11,47 +11,47 @@ use std::ops::ControlFlow;
 
 /// The value of an input key. Members of a plain set have the score 1.
 #[derive(Clone, Copy)]
-pub(super) enum Source<'k> {
+pub(super) enum SetOperand<'k> {
     Set(LiveMembers<'k>),
     ZSet(&'k ZSetValue),
 }
 
-impl<'k> Source<'k> {
-    pub(super) fn of(value: &'k ValueRef<'_>) -> Option<Source<'k>> {
+impl<'k> SetOperand<'k> {
+    pub(super) fn of(value: &'k ValueRef<'_>) -> Option<SetOperand<'k>> {
         match value.object()? {
-            Object::Set(set) => Some(Source::Set(set.stored())),
-            Object::ZSet(zset) => Some(Source::ZSet(zset)),
+            Object::Set(set) => Some(SetOperand::Set(set.stored())),
+            Object::ZSet(zset) => Some(SetOperand::ZSet(zset)),
             _ => None,
         }
     }
 
     pub(super) fn len(self) -> usize {
         match self {
-            Source::Set(set) => set.len(),
-            Source::ZSet(zset) => zset.len(),
+            SetOperand::Set(set) => set.len(),
+            SetOperand::ZSet(zset) => zset.len(),
         }
     }
 
-    pub(super) fn is(self, other: Source<'_>) -> bool {
+    pub(super) fn is(self, other: SetOperand<'_>) -> bool {
         match (self, other) {
-            (Source::Set(set), Source::Set(other)) => std::ptr::eq(set.set, other.set),
-            (Source::ZSet(zset), Source::ZSet(other)) => std::ptr::eq(zset, other),
+            (SetOperand::Set(set), SetOperand::Set(other)) => std::ptr::eq(set.set, other.set),
+            (SetOperand::ZSet(zset), SetOperand::ZSet(other)) => std::ptr::eq(zset, other),
             _ => false,
         }
     }
 
     pub(super) fn score(self, member: Element<'_>) -> Option<f64> {
         match self {
-            Source::Set(set) => set.contains_element(member).then_some(1.0),
-            Source::ZSet(zset) => zset.score(member.text(&mut itoa::Buffer::new())),
+            SetOperand::Set(set) => set.contains_element(member).then_some(1.0),
+            SetOperand::ZSet(zset) => zset.score(member.text(&mut itoa::Buffer::new())),
         }
     }
 
     fn prefetch(self, batch: &[ScoredMember<'_>]) {
         let members = batch.iter().map(|&(member, _)| member);
         match self {
-            Source::Set(live) => live.set.prefetch(members),
-            Source::ZSet(zset) => zset.prefetch(members),
+            SetOperand::Set(live) => live.set.prefetch(members),
+            SetOperand::ZSet(zset) => zset.prefetch(members),
         }
     }
 
@@ -71,16 +71,16 @@ impl<'k> Source<'k> {
     /// Calls `show` for each member and its score, until it returns `Break`.
     pub(super) fn each(self, show: impl FnMut((Element<'k>, f64)) -> ControlFlow<()>) {
         let _ = match self {
-            Source::Set(set) => set.iter().map(|member| (member, 1.0)).try_for_each(show),
-            Source::ZSet(zset) => zset.iter().try_for_each(show),
+            SetOperand::Set(set) => set.iter().map(|member| (member, 1.0)).try_for_each(show),
+            SetOperand::ZSet(zset) => zset.iter().try_for_each(show),
         };
     }
 
-    /// Like [`Source::each`], but for a `show` that looks each member up in `other`. Prefetches the memory that those
+    /// Like [`SetOperand::each`], but for a `show` that looks each member up in `other`. Prefetches the memory that those
     /// lookups will read.
     pub(super) fn each_for_lookup(
         self,
-        other: Option<Source<'_>>,
+        other: Option<SetOperand<'_>>,
         mut show: impl FnMut((Element<'k>, f64)) -> ControlFlow<()>,
     ) {
         let mut batch = Vec::with_capacity(ZSetValue::PREFETCHED);
@@ -102,7 +102,7 @@ impl<'k> Source<'k> {
 ///
 /// Subtracting a source takes time proportional to its size or to the number of remaining members, whichever is
 /// smaller.
-pub(super) fn subtract<'k>(sources: &[Option<Source<'k>>]) -> Vec<ScoredMember<'k>> {
+pub(super) fn subtract<'k>(sources: &[Option<SetOperand<'k>>]) -> Vec<ScoredMember<'k>> {
     /// The approximate cost of inserting one member into `collected`, measured in lookups.
     const COLLECTING_COST: usize = 2;
     let Some((Some(first), others)) = sources.split_first() else { return Vec::new() };
@@ -154,7 +154,7 @@ mod tests {
                 }
                 set
             }));
-            let sources = Vec::from_iter(sets.iter().flat_map(|set| [Some(Source::Set(set.stored())), None]));
+            let sources = Vec::from_iter(sets.iter().flat_map(|set| [Some(SetOperand::Set(set.stored())), None]));
             let expected =
                 sets[0].iter().filter(|&member| !sets[1..].iter().any(|set| set.contains_element(member)));
             assert!(subtract(&sources).into_iter().map(|(member, _)| member).eq(expected), "seed {seed}");

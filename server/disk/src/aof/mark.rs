@@ -10,7 +10,7 @@
 use config::Settings;
 use parking_lot::Mutex;
 use persistence::aof::AofWriter;
-use persistence::storage::Disk;
+use persistence::storage::DiskStorage;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -38,7 +38,7 @@ struct SyncedPosition {
 
 impl SyncMark {
     /// Whether the AOF that `writer` has just opened is shorter than the length that the previous process synced.
-    pub fn detects_truncation(settings: &Settings, writer: &AofWriter<Disk>) -> bool {
+    pub fn detects_truncation(settings: &Settings, writer: &AofWriter<DiskStorage>) -> bool {
         match fs::read_to_string(path(settings)) {
             Ok(text) => SyncedPosition::parse(&text).is_none_or(|marked| SyncedPosition::of(writer) < marked),
             Err(error) => error.kind() != io::ErrorKind::NotFound,
@@ -53,7 +53,7 @@ impl SyncMark {
             File::options().write(true).truncate(true).open(path(settings)).and_then(|file| file.sync_all());
     }
 
-    pub(super) fn advance(&self, writer: &AofWriter<Disk>) {
+    pub(super) fn advance(&self, writer: &AofWriter<DiskStorage>) {
         let end = SyncedPosition::of(writer);
         let mut state = self.0.lock();
         if !writer.is_waiting() && end != state.end {
@@ -86,7 +86,7 @@ impl SyncMark {
 }
 
 impl SyncedPosition {
-    fn of(writer: &AofWriter<Disk>) -> SyncedPosition {
+    fn of(writer: &AofWriter<DiskStorage>) -> SyncedPosition {
         SyncedPosition {
             increment: writer.manifest().incrs.last().map_or(0, |last| last.seq),
             bytes: writer.synced_bytes(),

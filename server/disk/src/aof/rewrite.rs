@@ -7,7 +7,7 @@ use super::seal::SealWriter;
 use super::writing::OpenAof;
 use super::{Aof, aof_names, remove_temporary};
 use crate::snapshot::SnapshotFormat;
-use crate::write_back::{WriteBack, drop_cache};
+use crate::write_back::{WriteBackFile, drop_cache};
 use config::{Settings, strerror};
 use os::{clock, log};
 use persistence::aof::{AofChecksum, AofNames, AofWriter, ChecksumWriter, plan};
@@ -236,7 +236,7 @@ impl Aof {
             log::notice(&format!("Removing the history file {name} in the background"));
         }
         store::lazyfree::close_files(old_files);
-        let storage = storage::Disk::new(".");
+        let storage = storage::DiskStorage::new(".");
         let names = aof_names(&settings);
         let manifest = core.writer.manifest();
         let files = manifest.base.iter().chain(&manifest.incrs);
@@ -278,7 +278,7 @@ impl Aof {
                 core.increment_name(self)
             ));
             let file = core.writer.create_base()?;
-            let inner = WriteBack::new(file, self.config.settings_shared().aof_rewrite_incremental_fsync);
+            let inner = WriteBackFile::new(file, self.config.settings_shared().aof_rewrite_incremental_fsync);
             Ok(ChecksumWriter { inner, checksum: AofChecksum::default() })
         };
         let mut base = self.snapshots.take(&format, || self.rewrite.is_wanted(number), create, begin)?;
@@ -332,16 +332,16 @@ impl Aof {
     }
 
     /// Opens a writer on a temporary increment, for an AOF that has no base until the next rewrite creates one.
-    fn open_waiting(&self) -> io::Result<AofWriter<storage::Disk>> {
+    fn open_waiting(&self) -> io::Result<AofWriter<storage::DiskStorage>> {
         let settings = self.config.settings_shared();
-        let storage = storage::Disk::new(".");
+        let storage = storage::DiskStorage::new(".");
         let names = aof_names(&settings);
         let found = plan(&storage, &names).map_err(|error| io::Error::other(error.to_string()))?;
         AofWriter::open_waiting(storage, names, found.manifest)
     }
 
     /// Starts an AOF without a base.
-    fn begin_waiting(&self, proof: ExclusiveProof<'_>, writer: AofWriter<storage::Disk>) -> io::Result<()> {
+    fn begin_waiting(&self, proof: ExclusiveProof<'_>, writer: AofWriter<storage::DiskStorage>) -> io::Result<()> {
         self.waits_for_base.store(true, Ordering::Relaxed);
         self.start(proof, writer)
     }

@@ -12,7 +12,7 @@
 
 use persistence::aof::AofWriter;
 use persistence::json_writers::{FINAL_SEAL as FINAL, RUNNING_SEAL as RUNNING, SIGN};
-use persistence::storage::Disk;
+use persistence::storage::DiskStorage;
 use std::io::{self, Write};
 use std::ops::Range;
 use store::{History, Position};
@@ -36,7 +36,7 @@ struct WrittenSeal {
 
 impl SealWriter {
     /// Whether the file needs a seal even if no commands are written.
-    pub(super) fn is_due(&self, writer: &AofWriter<Disk>, history: &History) -> bool {
+    pub(super) fn is_due(&self, writer: &AofWriter<DiskStorage>, history: &History) -> bool {
         history.shared_id_version().is_some_and(|version| {
             self.last.is_none_or(|last| (last.id_version, last.file_bytes) != (version, writer.size_bytes()))
         })
@@ -54,7 +54,7 @@ impl SealWriter {
     /// afterward, because a newer ID is valid for old offsets, but an older ID is not valid for new ones.
     pub(super) fn write(
         &mut self,
-        writer: &mut AofWriter<Disk>,
+        writer: &mut AofWriter<DiskStorage>,
         history: &History,
         commands: &mut Vec<u8>,
         offset: u64,
@@ -80,7 +80,7 @@ impl SealWriter {
     /// Writes the final seal during an orderly shutdown.
     pub(crate) fn write_final(
         &mut self,
-        writer: &mut AofWriter<Disk>,
+        writer: &mut AofWriter<DiskStorage>,
         position: &Position,
     ) -> io::Result<()> {
         let Position { replid, offset, stream_db } = position;
@@ -175,14 +175,14 @@ impl Seal {
     /// replication position.
     ///
     /// Requires: the seal was read from the current INCR file of `writer`, and `writer` has written nothing yet.
-    pub fn is_valid(&self, writer: &AofWriter<Disk>) -> bool {
+    pub fn is_valid(&self, writer: &AofWriter<DiskStorage>) -> bool {
         self.end == writer.size_bytes()
             && self.checksum.is_none_or(|checksum| writer.checksum().ends_with(&self.line, checksum))
     }
 
     /// Whether the AOF ends with this seal, but the preceding bytes do not match its checksum. Has the same
     /// precondition as [`Seal::is_valid`].
-    pub fn detects_edit(&self, writer: &AofWriter<Disk>) -> bool {
+    pub fn detects_edit(&self, writer: &AofWriter<DiskStorage>) -> bool {
         self.end == writer.size_bytes() && !self.is_valid(writer)
     }
 }

@@ -54,7 +54,7 @@ const SYNC_FAILED: &str = "Fail to fsync the AOF file";
 
 /// The open AOF and its read position in the write log.
 pub(super) struct OpenAof {
-    pub(super) writer: AofWriter<storage::Disk>,
+    pub(super) writer: AofWriter<storage::DiskStorage>,
     pub(super) sealer: SealWriter,
     cursor: Cursor,
     /// Bytes that were read from the log, but not written yet.
@@ -115,7 +115,7 @@ impl Aof {
     }
 
     /// Starts copying the log to `writer`, beginning at the log's current end.
-    pub fn start(&self, proof: ExclusiveProof<'_>, writer: AofWriter<storage::Disk>) -> io::Result<()> {
+    pub fn start(&self, proof: ExclusiveProof<'_>, writer: AofWriter<storage::DiskStorage>) -> io::Result<()> {
         self.data.log().activate(proof);
         self.data.log().forget_db();
         let end = self.data.log().end();

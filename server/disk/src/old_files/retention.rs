@@ -9,7 +9,7 @@ use super::{
     BACKUP_MARK, FileRetention, OldFileSet, SUPERSEDED_MARK, file_id, old_sets, remove, remove_set, temporary,
 };
 use crate::Disk;
-use crate::snapshot::{SnapshotFormat, Snapshots};
+use crate::snapshot::{SnapshotFormat, SnapshotService};
 use config::Settings;
 use os::{clock, log};
 use std::collections::BTreeMap;
@@ -73,7 +73,7 @@ impl Disk {
     }
 }
 
-impl Snapshots {
+impl SnapshotService {
     /// Tries to free disk space for a snapshot in `format` if `error` was caused by a full disk.
     pub(crate) fn make_room_after(&self, error: &io::Error, format: SnapshotFormat) {
         if error.kind() == ErrorKind::StorageFull {

@@ -9,11 +9,11 @@ use super::writer::{KeyEncoder, SnapshotWriter};
 use keyspace::table::Item;
 use keyspace::types::counted;
 use keyspace::types::string::PatchedString;
-use keyspace::{Change, Entry, FlushedSlot, Keyspace, Object, SharedObject, SlotSaver, ValueRef};
+use keyspace::{KeyChangeKind, Entry, FlushedSlot, Keyspace, Object, SharedObject, SlotSaver, ValueRef};
 use os::memory;
 use os::work_memory::{MemoryCharge, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use parking_lot::Mutex;
-use persistence::pieces::StreamingBuffer;
+use persistence::streaming_buffer::StreamingBuffer;
 use protocol::Slot;
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -67,14 +67,14 @@ struct Queue {
 
 /// An entry of the queue.
 enum Chunk {
-    Small(Box<SmallValues>),
+    Small(Box<SmallValueBatch>),
     Large(Arc<LargeValue>),
 }
 
 type FlushedSlotEntry = Mutex<(FlushedSlot, MemoryCharge)>;
 
 /// A batch of keys with small values, all from the same database.
-struct SmallValues {
+struct SmallValueBatch {
     db: usize,
     keys: usize,
     encoded: Vec<u8>,
@@ -86,10 +86,10 @@ struct SmallValues {
     charge: MemoryCharge,
 }
 
-impl SmallValues {
-    fn new(db: usize) -> SmallValues {
+impl SmallValueBatch {
+    fn new(db: usize) -> SmallValueBatch {
         let charge = SNAPSHOT.charge(0);
-        SmallValues { db, keys: 0, encoded: Vec::new(), copies: Vec::new(), copied_bytes: 0, charge }
+        SmallValueBatch { db, keys: 0, encoded: Vec::new(), copies: Vec::new(), copied_bytes: 0, charge }
     }
 
     fn bytes(&self) -> usize {
@@ -318,7 +318,7 @@ impl KeyCollector {
 }
 
 impl Queue {
-    fn push_small(&mut self, mut small: SmallValues) {
+    fn push_small(&mut self, mut small: SmallValueBatch) {
         if let Some(Chunk::Small(last)) = self.chunks.back_mut() {
             if last.db == small.db && last.bytes() + small.bytes() <= CHUNK_BYTES {
                 last.keys += small.keys;
@@ -338,13 +338,13 @@ impl Queue {
 
 impl SlotSaver for KeyCollector {
     /// Encodes keys of a locked slot, and adds them to the queue.
-    fn save(&self, db: usize, slot: Slot, change: Option<Change>, entries: &mut dyn Iterator<Item = &Entry>) {
-        let mut small = SmallValues::new(db);
+    fn save(&self, db: usize, slot: Slot, change: Option<KeyChangeKind>, entries: &mut dyn Iterator<Item = &Entry>) {
+        let mut small = SmallValueBatch::new(db);
         let mut large = Vec::new();
         small.encoded.reserve(SMALL_BYTES * entries.size_hint().0);
         let mut keys = 0;
         let mut string_bytes = 0;
-        let is_dropped = matches!(change, Some(Change::Replacement | Change::Removal));
+        let is_dropped = matches!(change, Some(KeyChangeKind::Replacement | KeyChangeKind::Removal));
         let is_command = std::thread::current().id() != self.snapshot_thread;
         let large_bytes = if is_command { LARGE_BYTES_FOR_COMMANDS } else { LARGE_BYTES };
         let is_large =
@@ -355,7 +355,7 @@ impl SlotSaver for KeyCollector {
                 Some(object) if is_large(object) => {
                     large.push(Arc::new(LargeValue::new(db, slot, is_dropped, entry, object)));
                 }
-                object if entry.is_compressed() || object.is_none() && change == Some(Change::Removal) => {
+                object if entry.is_compressed() || object.is_none() && change == Some(KeyChangeKind::Removal) => {
                     small.copies.push(entry.copied(entry.key()));
                     small.copied_bytes += entry.memory_bytes();
                 }

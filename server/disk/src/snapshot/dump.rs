@@ -1,7 +1,7 @@
 //! SAVE and BGSAVE, and the locking around creating or replacing this node's RDB file (`dbfilename`).
 
-use super::{Recipient, SnapshotFormat, SnapshotPurpose, Snapshots};
-use crate::write_back::WriteBack;
+use super::{Recipient, SnapshotFormat, SnapshotPurpose, SnapshotService};
+use crate::write_back::WriteBackFile;
 use config::{Settings, strerror};
 use os::{clock, log};
 use persistence::storage::{TemporaryFile, parent_dir};
@@ -15,7 +15,7 @@ use threads::ExclusiveProof;
 const DUMP: SnapshotFormat =
     SnapshotFormat { recipient: Recipient::OwnFiles, purpose: SnapshotPurpose::Dump, is_commands: false };
 
-impl Snapshots {
+impl SnapshotService {
     /// Prepares a BGSAVE, so that it appears in INFO and can be canceled even before the `snapshot` thread picks it up.
     fn prepare_save(&self) {
         self.save_cancelled.store(false, Ordering::Relaxed);
@@ -42,7 +42,7 @@ impl Snapshots {
         if *ended { Err(io::ErrorKind::Interrupted.into()) } else { Ok(ended) }
     }
 
-    /// Like [`Snapshots::claim_files`], but also fails if the BGSAVE has been canceled.
+    /// Like [`SnapshotService::claim_files`], but also fails if the BGSAVE has been canceled.
     fn claim_save_file(&self) -> io::Result<impl Drop> {
         let claim = self.claim_files()?;
         self.check_save().map(|()| claim)
@@ -101,7 +101,7 @@ impl Snapshots {
         is_saving
     }
 
-    /// Performs a BGSAVE on the `snapshot` thread. `is_prepared` indicates that [`Snapshots::prepare_save`] has already
+    /// Performs a BGSAVE on the `snapshot` thread. `is_prepared` indicates that [`SnapshotService::prepare_save`] has already
     /// been called.
     fn background_save(&self, is_prepared: bool) {
         let pid = std::process::id();
@@ -180,12 +180,12 @@ impl Snapshots {
 }
 
 /// Writes the RDB file under a temporary name, then renames it to `dbfilename`. Holds a guard from `claim` while
-/// creating the file, and again while renaming it (see [`Snapshots::claim_files`]).
+/// creating the file, and again while renaming it (see [`SnapshotService::claim_files`]).
 fn write_dump<C>(
     settings: &Settings,
     temporary_name: &str,
     claim: impl Fn() -> io::Result<C>,
-    write: impl FnOnce(&mut io::BufWriter<WriteBack<TemporaryFile>>) -> io::Result<()>,
+    write: impl FnOnce(&mut io::BufWriter<WriteBackFile<TemporaryFile>>) -> io::Result<()>,
 ) -> io::Result<()> {
     let path = Path::new(&settings.dbfilename);
     let temporary = claim().and_then(|_claim| {
@@ -197,7 +197,7 @@ fn write_dump<C>(
             ));
         })
     })?;
-    let temporary = WriteBack::new(temporary, settings.rdb_save_incremental_fsync);
+    let temporary = WriteBackFile::new(temporary, settings.rdb_save_incremental_fsync);
     let mut file = io::BufWriter::with_capacity(256 * 1024, temporary);
     write(&mut file)?;
     let temporary = file.into_inner().map_err(io::IntoInnerError::into_error)?;

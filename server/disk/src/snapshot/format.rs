@@ -1,11 +1,11 @@
 //! The format of a snapshot: its purpose, its header, and its *dialect* (the RDB variant that a given range of Redis or
 //! Valkey versions can read).
 
-use super::Snapshots;
+use super::SnapshotService;
 use super::writer::KeyEncoder;
 use config::Settings;
 use os::clock;
-use persistence::rdb::{Backlens, Dialect, Features, Fork, ReplicationInfo, SaveMetadata};
+use persistence::rdb::{BacklenEncoding, Dialect, FeatureSummary, ServerFamily, ReplicationInfo, SaveMetadata};
 use threads::SoleAccess;
 
 /// The format of a snapshot.
@@ -35,7 +35,7 @@ impl SnapshotFormat {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Encoding {
     pub dialect: Dialect,
-    pub backlens: Backlens,
+    pub backlens: BacklenEncoding,
 }
 
 /// The server that will load a snapshot, which determines the dialect.
@@ -63,16 +63,16 @@ pub enum SnapshotPurpose {
     FunctionsForReplicas,
 }
 
-impl Snapshots {
+impl SnapshotService {
     /// Returns the encoding of a snapshot that begins now.
     pub fn encoding_for(&self, format: &SnapshotFormat) -> Encoding {
         let (dialect, own) =
             (self.dialect_for(format), self.saves.dialect.get(&self.config.settings_shared()));
         let reader = match format.recipient {
-            Recipient::Named(named) if named.fork() == Some(Fork::Valkey) => named,
+            Recipient::Named(named) if named.fork() == Some(ServerFamily::Valkey) => named,
             // Replicas running Redis 8.0 to 8.12 cannot be told apart, so take the listpack back-length encoding from
             // the data directory's dialect.
-            Recipient::Named(Dialect::Redis88) if own.backlens() == Backlens::Short => own,
+            Recipient::Named(Dialect::Redis88) if own.backlens() == BacklenEncoding::Short => own,
             Recipient::OwnFiles | Recipient::Balas if own.reads(dialect) => own,
             _ => dialect,
         };
@@ -89,16 +89,16 @@ impl Snapshots {
             SnapshotPurpose::Dump | SnapshotPurpose::AofBase => {
                 return dir.for_file(&settings, self.data.keyspace());
             }
-            SnapshotPurpose::FunctionsForReplicas => Features::default(),
-            SnapshotPurpose::Replicas => Features::of_dataset(self.data.keyspace()),
+            SnapshotPurpose::FunctionsForReplicas => FeatureSummary::default(),
+            SnapshotPurpose::Replicas => FeatureSummary::of_dataset(self.data.keyspace()),
         };
         let oldest = |fork| Dialect::Redis70.or_newer(features, fork);
         match format.recipient {
             Recipient::OwnFiles => oldest(dir.fork(&settings)),
-            Recipient::Redis7 | Recipient::Balas => oldest(Fork::Redis),
+            Recipient::Redis7 | Recipient::Balas => oldest(ServerFamily::Redis),
             // Unless the data needs fork-specific types, all replicas get the same dialect and can share a snapshot.
             Recipient::Named(dialect) => {
-                dialect.form_for(features).filter(|form| form.fork().is_some()).unwrap_or(oldest(Fork::Redis))
+                dialect.form_for(features).filter(|form| form.fork().is_some()).unwrap_or(oldest(ServerFamily::Redis))
             }
         }
     }
@@ -119,7 +119,7 @@ impl Snapshots {
             has_offset.then(|| ReplicationInfo { id: history.ids().replid, offset: log.end(), stream_db });
         let dialect = self.saves.dialect.get(&self.config.settings_shared());
         if format.purpose == SnapshotPurpose::AofBase
-            && (format.is_commands || dialect.fork() == Some(Fork::Valkey))
+            && (format.is_commands || dialect.fork() == Some(ServerFamily::Valkey))
         {
             self.saves.dialect.require_json_marks();
         }

@@ -329,7 +329,7 @@ impl Disk {
     /// Checks that an RDB file can be loaded, without storing anything. Returns the number of keys.
     pub fn count_keys(&self, path: &Path) -> Result<u64, LoadError> {
         let mut reader = Reader::new(File::open(path)?, self.read_options());
-        Ok(rdb::load(&mut reader, &mut DryRun { disk: self, libraries: LibrarySet::default() })?.keys)
+        Ok(rdb::load(&mut reader, &mut ValidatingSink { disk: self, libraries: LibrarySet::default() })?.keys)
     }
 
     /// Loads RDB data into a new, staged dataset. Also returns any bytes read from `source` past the end of the RDB
@@ -353,12 +353,12 @@ impl Disk {
 }
 
 /// An RDB sink that only validates: it fails where [`DatasetLoader`] would, but stores nothing.
-struct DryRun<'s> {
+struct ValidatingSink<'s> {
     disk: &'s Disk,
     libraries: LibrarySet,
 }
 
-impl Sink for DryRun<'_> {
+impl Sink for ValidatingSink<'_> {
     type Error = EntryError;
 
     fn entry(&mut self, _: LoadedEntry) -> Result<(), EntryError> {

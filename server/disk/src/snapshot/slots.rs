@@ -4,7 +4,7 @@
 use super::collector::KeyCollector;
 use super::pace::delay_keys;
 use super::writer::{KeyEncoder, SnapshotWriter};
-use super::{Progress, Snapshots};
+use super::{Progress, SnapshotService};
 use keyspace::SlotSaver;
 use protocol::Slot;
 use std::io::{self, Write};
@@ -12,21 +12,21 @@ use std::sync::Arc;
 use store::Throttle;
 
 /// Snapshots one slot at a time. Must be used on the thread that created it.
-pub struct SlotSnapshots<'s> {
-    snapshots: &'s Snapshots,
+pub struct SlotSnapshotter<'s> {
+    snapshots: &'s SnapshotService,
     collector: Arc<KeyCollector>,
     throttle: Throttle,
 }
 
-impl Snapshots {
-    pub fn of_slots(&self) -> SlotSnapshots<'_> {
+impl SnapshotService {
+    pub fn of_slots(&self) -> SlotSnapshotter<'_> {
         let collector = KeyCollector::new(KeyEncoder::Migration, Arc::default());
         self.running.lock().push((None, collector.clone()));
-        SlotSnapshots { snapshots: self, collector, throttle: Throttle::new(self.gate.threads()) }
+        SlotSnapshotter { snapshots: self, collector, throttle: Throttle::new(self.gate.threads()) }
     }
 }
 
-impl SlotSnapshots<'_> {
+impl SlotSnapshotter<'_> {
     pub fn progress(&self) -> &Progress {
         &self.collector.progress
     }
@@ -63,7 +63,7 @@ impl SlotSnapshots<'_> {
     }
 }
 
-impl Drop for SlotSnapshots<'_> {
+impl Drop for SlotSnapshotter<'_> {
     fn drop(&mut self) {
         self.collector.close();
         self.snapshots.note_ended(&self.collector);

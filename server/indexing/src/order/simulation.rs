@@ -9,7 +9,7 @@ use super::{Action, CatalogChange, Voter};
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;
 use fastrand::Rng;
-use persistence::index_catalog::{Catalog, Edit, Kind};
+use persistence::index_catalog::{Catalog, Edit, RecordKind};
 use std::io::ErrorKind;
 
 const STEPS: usize = 1000;
@@ -26,20 +26,20 @@ impl Change {
     fn edits(&self, catalog: &Catalog) -> Result<Vec<Edit>> {
         match self.clone() {
             Change::AddWord(word) => {
-                Ok(catalog.list(Kind::Dictionary, b"words").changing_terms(&[word], true).unwrap().0)
+                Ok(catalog.list(RecordKind::Dictionary, b"words").changing_terms(&[word], true).unwrap().0)
             }
-            Change::Create { name, .. } if catalog.get(Kind::Index, &name).is_some() => {
+            Change::Create { name, .. } if catalog.get(RecordKind::Index, &name).is_some() => {
                 Err(SearchError::OtherIndex)
             }
-            Change::Create { name, schema } => Ok(vec![(Kind::Index, name, vec![schema])]),
+            Change::Create { name, schema } => Ok(vec![(RecordKind::Index, name, vec![schema])]),
         }
     }
 
     fn is_in(&self, catalog: &Catalog) -> bool {
         match self {
-            Change::AddWord(word) => catalog.list(Kind::Dictionary, b"words").contains(word),
+            Change::AddWord(word) => catalog.list(RecordKind::Dictionary, b"words").contains(word),
             Change::Create { name, schema } => {
-                catalog.get(Kind::Index, name).is_some_and(|record| record.words[0] == *schema)
+                catalog.get(RecordKind::Index, name).is_some_and(|record| record.words[0] == *schema)
             }
         }
     }
@@ -53,7 +53,7 @@ enum Message {
 }
 
 /// A change in progress.
-struct Job {
+struct PendingChange {
     change: Change,
     turn: CatalogChange,
     learned: Catalog,
@@ -71,7 +71,7 @@ struct Master {
     /// The number of masters that own slots, in this master's view. The owners are a prefix of `masters`.
     owners: usize,
     paused_until_ms: i64,
-    job: Option<(Job, Action)>,
+    job: Option<(PendingChange, Action)>,
     /// A failed change that the client may retry.
     failed: Option<Change>,
 }
@@ -147,7 +147,7 @@ impl World {
     }
 
     /// Performs one call of `action`. Returns the remainder of that action, or the next action.
-    fn act(&mut self, at: usize, job: &mut Job, action: Action) -> Action {
+    fn act(&mut self, at: usize, job: &mut PendingChange, action: Action) -> Action {
         let master = &mut self.masters[at];
         let version = job.turn.version();
         let id = master.id;
@@ -197,7 +197,7 @@ impl World {
         let turn = CatalogChange::new(self.now_ms);
         let learned = Catalog::default();
         self.masters[at].job =
-            Some((Job { change, turn, learned, failures: Vec::new(), confirmations: 0 }, Action::Start));
+            Some((PendingChange { change, turn, learned, failures: Vec::new(), confirmations: 0 }, Action::Start));
     }
 
     fn advance(&mut self, at: usize) {

@@ -16,7 +16,7 @@ mod sets;
 mod walk;
 
 use crate::Lua;
-use crate::code::{Origin, Prototype};
+use crate::code::{UpvalueSource, Prototype};
 use crate::heap::objects::FunctionData;
 use crate::value::{Function, Str};
 use foldhash::HashMap;
@@ -100,13 +100,13 @@ const CHUNK: usize = 0;
 const KEYS: usize = 0;
 
 /// A captured variable, identified by the index of its declaring function and its register in that function.
-type Variable = (usize, usize);
+type CapturedVariable = (usize, usize);
 
 struct FunctionFacts<'l> {
     code: &'l Prototype,
     /// The index of the first nested function. Its siblings follow consecutively.
     first_child: usize,
-    upvalues: Vec<Variable>,
+    upvalues: Vec<CapturedVariable>,
     /// The possible arguments, or `None` if the function is never called.
     parameters: Option<ValueList>,
     results: ValueList,
@@ -136,7 +136,7 @@ struct Analysis<'l> {
     sets: SetInterner,
     functions: Vec<FunctionFacts<'l>>,
     tables: Vec<TableFacts>,
-    variables: HashMap<Variable, ValueSet>,
+    variables: HashMap<CapturedVariable, ValueSet>,
 }
 
 impl<'l> Analysis<'l> {
@@ -159,8 +159,8 @@ impl<'l> Analysis<'l> {
             functions[parent].first_child = functions.len();
             for child in &code.children {
                 let upvalues = child.captures.iter().map(|capture| match capture.origin {
-                    Origin::Register(register) => (parent, usize::from(register)),
-                    Origin::Upvalue(at) => functions[parent].upvalues[usize::from(at)],
+                    UpvalueSource::Register(register) => (parent, usize::from(register)),
+                    UpvalueSource::Upvalue(at) => functions[parent].upvalues[usize::from(at)],
                 });
                 functions.push(facts(child, upvalues.collect()));
             }

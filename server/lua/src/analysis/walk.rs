@@ -3,8 +3,8 @@
 
 use super::sets::{AbstractValue, ValueList, ValueSet};
 use super::{Analysis, CHUNK, TableFacts};
-use crate::code::{Instruction, Op, Operand, Origin, Prototype, Varargs};
-use crate::value::{Str, Value, View};
+use crate::code::{Instruction, Op, Operand, UpvalueSource, Prototype, VarargMode};
+use crate::value::{Str, Value, ValueView};
 
 /// The number of table constructors tracked per function. Later ones share the last entry, so that large data literals
 /// do not create huge sets.
@@ -14,11 +14,11 @@ const CONSTRUCTORS_MAX: usize = 64;
 pub(super) struct Register {
     values: ValueSet,
     /// Whether a closure may have captured this register. If so, the register can also hold any value assigned to the
-    /// captured [variable](super::Variable).
+    /// captured [variable](super::CapturedVariable).
     is_captured: bool,
 }
 
-struct Walk<'a, 'l> {
+struct FunctionWalker<'a, 'l> {
     analysis: &'a mut Analysis<'l>,
     function: usize,
     code: &'l Prototype,
@@ -43,15 +43,15 @@ impl Analysis<'_> {
         let varargs = parameters.skip(count);
         facts.callees.clear();
         facts.commands.clear();
-        if code.varargs == Varargs::Table {
+        if code.varargs == VarargMode::Table {
             self.escape_all(&varargs)?;
             registers.get_mut(count)?.values = ValueSet::UNKNOWN;
         }
-        Walk { analysis: self, function, code, pc: 0, registers, is_reached: true, varargs, open: None }.run()
+        FunctionWalker { analysis: self, function, code, pc: 0, registers, is_reached: true, varargs, open: None }.run()
     }
 }
 
-impl Walk<'_, '_> {
+impl FunctionWalker<'_, '_> {
     fn run(mut self) -> Option<()> {
         for (pc, &instruction) in self.code.code.iter().enumerate() {
             self.analysis.sets.spend(4)?;
@@ -232,7 +232,7 @@ impl Walk<'_, '_> {
         let function = self.analysis.sets.single(function);
         self.set(a, function)?;
         for capture in self.code.children[child].captures.iter() {
-            let Origin::Register(at) = capture.origin else { continue };
+            let UpvalueSource::Register(at) = capture.origin else { continue };
             let register = self.registers.get_mut(usize::from(at))?;
             register.is_captured = true;
             let values = register.values;
@@ -278,8 +278,8 @@ impl Walk<'_, '_> {
 
     fn constant(&mut self, value: Value) -> ValueSet {
         match value.view() {
-            View::Str(text) => self.analysis.sets.single(AbstractValue::Text(text.0)),
-            View::Number(number) => self.analysis.sets.single(AbstractValue::Number(number.to_bits())),
+            ValueView::Str(text) => self.analysis.sets.single(AbstractValue::Text(text.0)),
+            ValueView::Number(number) => self.analysis.sets.single(AbstractValue::Number(number.to_bits())),
             _ => ValueSet::EMPTY,
         }
     }

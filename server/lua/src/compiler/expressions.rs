@@ -1,14 +1,14 @@
 //! Parses expressions.
 
 use super::Compiler;
-use super::lexer::{Token, Word};
+use super::lexer::{Token, Keyword};
 use super::operands::{Expr, ExprKind};
 use super::operators::{BinaryOp, UNARY_PRIORITY};
-use crate::code::{Instruction, LIST_BATCH, Op, Operand, Varargs, pack_size};
+use crate::code::{Instruction, LIST_BATCH, Op, Operand, VarargMode, pack_size};
 use crate::value::{Result, Str};
 
 /// A table constructor that is being parsed.
-struct Constructor {
+struct TableConstructor {
     table: u8,
     /// The number of list items. `fields` counts the keyed entries.
     items: usize,
@@ -40,11 +40,11 @@ impl Compiler<'_> {
     fn subexpression(&mut self, priority: u8) -> Result<Expr> {
         self.descend()?;
         let mut left = match self.token() {
-            Token::Word(Word::Not) => self.unary(Op::Not),
+            Token::Word(Keyword::Not) => self.unary(Op::Not),
             Token::Sign(b'-') => self.unary(Op::Negate),
             Token::Sign(b'#') => self.unary(Op::Length),
             Token::Sign(b'{') => self.constructor(),
-            Token::Word(Word::Function) => self.anonymous_function(),
+            Token::Word(Keyword::Function) => self.anonymous_function(),
             _ => self.simple_expression(),
         }?;
         while let Some((operator, _, right)) =
@@ -70,8 +70,8 @@ impl Compiler<'_> {
         let place = match self.token() {
             Token::Number(number) => ExprKind::Number(number),
             Token::String(string) => ExprKind::Constant(self.constant(string.into())?),
-            Token::Word(Word::Nil) => ExprKind::Nil,
-            Token::Word(word @ (Word::True | Word::False)) => ExprKind::Bool(word == Word::True),
+            Token::Word(Keyword::Nil) => ExprKind::Nil,
+            Token::Word(word @ (Keyword::True | Keyword::False)) => ExprKind::Bool(word == Keyword::True),
             Token::Dots => self.dots()?,
             _ => return self.suffixed_expression(),
         };
@@ -80,10 +80,10 @@ impl Compiler<'_> {
     }
 
     fn dots(&mut self) -> Result<ExprKind> {
-        if self.function.prototype.varargs == Varargs::Dropped {
+        if self.function.prototype.varargs == VarargMode::Dropped {
             return self.fail("cannot use '...' outside a vararg function");
         }
-        self.function.prototype.varargs = Varargs::Dots;
+        self.function.prototype.varargs = VarargMode::Dots;
         self.emit(Op::Vararg, 0, 1, 0).map(ExprKind::Vararg)
     }
 
@@ -207,7 +207,7 @@ impl Compiler<'_> {
         let line = self.lexer.line;
         let pc = self.emit(Op::NewTable, 0, 0, 0)?;
         let table = self.put_into_next(&mut ExprKind::Result(pc).into())?;
-        let mut constructor = Constructor { table, items: 0, fields: 0, waiting: 0, last: None };
+        let mut constructor = TableConstructor { table, items: 0, fields: 0, waiting: 0, last: None };
         self.lexer.advance()?;
         while self.token() != Token::Sign(b'}') {
             self.constructor_entry(&mut constructor)?;
@@ -226,7 +226,7 @@ impl Compiler<'_> {
         Ok(ExprKind::Register(table).into())
     }
 
-    fn constructor_entry(&mut self, constructor: &mut Constructor) -> Result<()> {
+    fn constructor_entry(&mut self, constructor: &mut TableConstructor) -> Result<()> {
         if let Some(mut item) = constructor.last.take() {
             self.put_into_next(&mut item)?;
             if constructor.waiting == LIST_BATCH {
@@ -259,7 +259,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    fn store_last_items(&mut self, constructor: &mut Constructor) -> Result<()> {
+    fn store_last_items(&mut self, constructor: &mut TableConstructor) -> Result<()> {
         match constructor.last {
             Some(last) if last.is_multiple() => {
                 self.set_value_count(&last, None)?;
@@ -275,7 +275,7 @@ impl Compiler<'_> {
 
     /// Emits the instruction that stores the pending list items in the table. A `count` of 0 means all values up to the
     /// top of the stack.
-    fn store_items(&mut self, constructor: &mut Constructor, count: usize) -> Result<()> {
+    fn store_items(&mut self, constructor: &mut TableConstructor, count: usize) -> Result<()> {
         let pc =
             self.emit_x(Op::SetList, constructor.table, ((constructor.items - 1) / LIST_BATCH) as i32)?;
         self.instruction(pc).b = count as u8;
@@ -294,7 +294,7 @@ impl Compiler<'_> {
         self.open_function(line)?;
         self.parameters(is_method)?;
         self.statements()?;
-        self.expect_closing(Token::Word(Word::End), Token::Word(Word::Function), line)?;
+        self.expect_closing(Token::Word(Keyword::End), Token::Word(Keyword::Function), line)?;
         let child = self.close_function()?;
         Ok(ExprKind::Result(self.emit_x(Op::Closure, 0, child)?).into())
     }
@@ -324,7 +324,7 @@ impl Compiler<'_> {
         self.reserve_registers(count)?;
         let prototype = &mut self.function.prototype;
         (prototype.parameters, prototype.initialized) = (count as u8 - u8::from(has_dots), count as u8);
-        prototype.varargs = if has_dots { Varargs::Table } else { Varargs::Dropped };
+        prototype.varargs = if has_dots { VarargMode::Table } else { VarargMode::Dropped };
         self.expect(Token::Sign(b')'))
     }
 }

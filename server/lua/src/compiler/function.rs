@@ -4,9 +4,9 @@ use super::Compiler;
 use super::jumps::JumpList;
 use super::lexer::Lexer;
 use super::operands::ExprKind;
-use crate::code::{Capture, Instruction, Local, Op, Operand, Origin, Prototype, Varargs};
-use crate::heap::strings::Strings;
-use crate::meter::{Buffer, Reservation};
+use crate::code::{UpvalueDesc, Instruction, Local, Op, Operand, UpvalueSource, Prototype, VarargMode};
+use crate::heap::strings::StringInterner;
+use crate::meter::{MeteredVec, Reservation};
 use crate::value::{Result, Str, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -50,18 +50,18 @@ impl FunctionState {
         // The extra words cover the `Rc` counters and the entry in the parent's `children`.
         reservation.grow(size_of::<Prototype>() + 4 * size_of::<usize>())?;
         let prototype = Prototype {
-            code: Buffer::new(meter),
-            lines: Buffer::new(meter),
-            constants: Buffer::new(meter),
+            code: MeteredVec::new(meter),
+            lines: MeteredVec::new(meter),
+            constants: MeteredVec::new(meter),
             children: Vec::new(),
-            locals: Buffer::new(meter),
-            captures: Buffer::new(meter),
+            locals: MeteredVec::new(meter),
+            captures: MeteredVec::new(meter),
             source: lexer.chunk_name,
             line_defined,
             parameters: 0,
             initialized: 0,
             registers: 2,
-            varargs: Varargs::Dropped,
+            varargs: VarargMode::Dropped,
             marked_in: Cell::new(0),
             _reservation: reservation,
         };
@@ -260,18 +260,18 @@ impl Compiler<'_> {
         {
             block.is_captured = true;
         }
-        let mut origin = Origin::Register(register);
+        let mut origin = UpvalueSource::Register(register);
         let mut index = 0;
         for level in owner + 1..=self.enclosing.len() {
-            index = self.capture(level, Capture { name, origin })?;
-            origin = Origin::Upvalue(index);
+            index = self.capture(level, UpvalueDesc { name, origin })?;
+            origin = UpvalueSource::Upvalue(index);
         }
         Ok(ExprKind::Upvalue(index))
     }
 
     /// Returns the upvalue index of `capture` in the function at nesting depth `level`, adding the upvalue if
     /// necessary.
-    fn capture(&mut self, level: usize, capture: Capture) -> Result<u8> {
+    fn capture(&mut self, level: usize, capture: UpvalueDesc) -> Result<u8> {
         let prototype = &mut self.enclosing.get_mut(level).unwrap_or(&mut self.function).prototype;
         let count = prototype.captures.len();
         let line_defined = prototype.line_defined;
@@ -326,7 +326,7 @@ impl Compiler<'_> {
     }
 }
 
-fn specialize(instruction: &mut Instruction, constants: &[Value], strings: &Strings) {
+fn specialize(instruction: &mut Instruction, constants: &[Value], strings: &StringInterner) {
     use Operand::{Constant, Register};
     /// Selects the hash bits that fit in an instruction's `x` field. No table is large enough to need more bits.
     const HASH_MASK: u32 = (1 << 28) - 1;

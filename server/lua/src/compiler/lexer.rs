@@ -2,7 +2,7 @@
 
 use super::{short_source, until_nul};
 use crate::heap::Heap;
-use crate::meter::{Buffer, CHUNK_LEN, Meter};
+use crate::meter::{MeteredVec, CHUNK_LEN, Meter};
 use crate::number;
 use crate::value::{Error, Result, Str};
 use std::fmt;
@@ -12,7 +12,7 @@ use std::rc::Rc;
 const TOKEN_STEPS: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Word {
+pub(super) enum Keyword {
     And,
     Break,
     Do,
@@ -36,30 +36,30 @@ pub(super) enum Word {
     While,
 }
 
-impl Word {
-    fn of(name: &[u8]) -> Option<Word> {
+impl Keyword {
+    fn of(name: &[u8]) -> Option<Keyword> {
         Some(match name {
-            b"and" => Word::And,
-            b"break" => Word::Break,
-            b"do" => Word::Do,
-            b"else" => Word::Else,
-            b"elseif" => Word::Elseif,
-            b"end" => Word::End,
-            b"false" => Word::False,
-            b"for" => Word::For,
-            b"function" => Word::Function,
-            b"if" => Word::If,
-            b"in" => Word::In,
-            b"local" => Word::Local,
-            b"nil" => Word::Nil,
-            b"not" => Word::Not,
-            b"or" => Word::Or,
-            b"repeat" => Word::Repeat,
-            b"return" => Word::Return,
-            b"then" => Word::Then,
-            b"true" => Word::True,
-            b"until" => Word::Until,
-            b"while" => Word::While,
+            b"and" => Keyword::And,
+            b"break" => Keyword::Break,
+            b"do" => Keyword::Do,
+            b"else" => Keyword::Else,
+            b"elseif" => Keyword::Elseif,
+            b"end" => Keyword::End,
+            b"false" => Keyword::False,
+            b"for" => Keyword::For,
+            b"function" => Keyword::Function,
+            b"if" => Keyword::If,
+            b"in" => Keyword::In,
+            b"local" => Keyword::Local,
+            b"nil" => Keyword::Nil,
+            b"not" => Keyword::Not,
+            b"or" => Keyword::Or,
+            b"repeat" => Keyword::Repeat,
+            b"return" => Keyword::Return,
+            b"then" => Keyword::Then,
+            b"true" => Keyword::True,
+            b"until" => Keyword::Until,
+            b"while" => Keyword::While,
             _ => return None,
         })
     }
@@ -70,7 +70,7 @@ pub(super) enum Token {
     /// A single-character token.
     Sign(u8),
     /// A reserved word.
-    Word(Word),
+    Word(Keyword),
     /// A two-character operator ending in `=`, such as `<=`. Holds the first character.
     Comparison(u8),
     Concat,
@@ -111,7 +111,7 @@ pub(super) struct Lexer<'a> {
     pub token: Token,
     lookahead: Option<Token>,
     /// The text of the last name, number or string. Delimiters are included, and escape sequences are decoded.
-    text: Buffer,
+    text: MeteredVec,
     /// The line at which `rest` begins.
     pub line: u32,
     /// The line of the token before the current one.
@@ -126,7 +126,7 @@ impl<'a> Lexer<'a> {
         meter: &'a Rc<Meter>,
     ) -> Lexer<'a> {
         let token = Token::End;
-        let text = Buffer::new(meter);
+        let text = MeteredVec::new(meter);
         Lexer {
             heap,
             meter,
@@ -264,7 +264,7 @@ impl<'a> Lexer<'a> {
 
     fn read_name(&mut self) -> Result<Token> {
         self.keep_while(is_in_name)?;
-        match Word::of(&self.text) {
+        match Keyword::of(&self.text) {
             Some(word) => Ok(Token::Word(word)),
             None => self.heap.strings.intern(&self.text).map(Token::Name),
         }

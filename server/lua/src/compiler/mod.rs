@@ -11,7 +11,7 @@ mod operators;
 mod expressions;
 mod statements;
 
-use crate::code::{Prototype, Varargs};
+use crate::code::{Prototype, VarargMode};
 use crate::heap::Heap;
 use crate::meter::{CHUNK_LEN, Meter};
 use crate::value::{Result, Str};
@@ -43,7 +43,7 @@ pub(crate) fn compile(
     let mut lexer = Lexer::new(source, name, heap, meter);
     let function = FunctionState::new(&mut lexer, 0)?;
     let mut compiler = Compiler { lexer, function, enclosing: Vec::new(), depth };
-    compiler.function.prototype.varargs = Varargs::Dots;
+    compiler.function.prototype.varargs = VarargMode::Dots;
     compiler.lexer.advance()?;
     compiler.statements()?;
     compiler.require(Token::End)?;

@@ -2,7 +2,7 @@
 
 use super::Compiler;
 use super::jumps::JumpList;
-use super::lexer::{Token, Word};
+use super::lexer::{Token, Keyword};
 use super::operands::{Expr, ExprKind};
 use crate::code::{Instruction, Op};
 use crate::value::Result;
@@ -39,8 +39,8 @@ impl BinaryOp {
             Token::Comparison(b'<') => (BinaryOp::Comparison(Op::LessEqual, true), 3, 3),
             Token::Sign(b'>') => (BinaryOp::Mirrored(Op::Less), 3, 3),
             Token::Comparison(b'>') => (BinaryOp::Mirrored(Op::LessEqual), 3, 3),
-            Token::Word(Word::And) => (BinaryOp::And, 2, 2),
-            Token::Word(Word::Or) => (BinaryOp::Or, 1, 1),
+            Token::Word(Keyword::And) => (BinaryOp::And, 2, 2),
+            Token::Word(Keyword::Or) => (BinaryOp::Or, 1, 1),
             _ => return None,
         })
     }

@@ -2,20 +2,20 @@
 
 use super::function::Block;
 use super::jumps::{JumpList, LIST_END};
-use super::lexer::{Token, Word};
+use super::lexer::{Token, Keyword};
 use super::operands::{Expr, ExprKind};
 use super::{Compiler, DEPTH_MAX};
 use crate::code::{Op, Operand};
 use crate::value::{Result, Str};
 
-const DO: Token = Token::Word(Word::Do);
-const END: Token = Token::Word(Word::End);
+const DO: Token = Token::Word(Keyword::Do);
+const END: Token = Token::Word(Keyword::End);
 const COMMA: Token = Token::Sign(b',');
 const ASSIGN: Token = Token::Sign(b'=');
 
 impl Compiler<'_> {
     fn is_block_end(&self) -> bool {
-        matches!(self.token(), Token::Word(Word::Else | Word::Elseif | Word::End | Word::Until) | Token::End)
+        matches!(self.token(), Token::Word(Keyword::Else | Keyword::Elseif | Keyword::End | Keyword::Until) | Token::End)
     }
 
     /// Parses the statements up to the end of a block.
@@ -23,7 +23,7 @@ impl Compiler<'_> {
         self.descend()?;
         let mut is_last = false;
         while !is_last && !self.is_block_end() {
-            is_last = matches!(self.token(), Token::Word(Word::Return | Word::Break));
+            is_last = matches!(self.token(), Token::Word(Keyword::Return | Keyword::Break));
             self.statement()?;
             self.accept(Token::Sign(b';'))?;
             self.function.free_register = self.function.active;
@@ -35,14 +35,14 @@ impl Compiler<'_> {
     fn statement(&mut self) -> Result<()> {
         let line = self.lexer.line;
         match self.token() {
-            Token::Word(Word::If) => self.if_statement(line),
-            Token::Word(Word::While) => self.while_statement(line),
-            Token::Word(Word::For) => self.for_statement(line),
-            Token::Word(Word::Repeat) => self.repeat_statement(line),
-            Token::Word(Word::Function) => self.function_statement(line),
-            Token::Word(Word::Local) => self.local_statement(),
-            Token::Word(Word::Return) => self.return_statement(),
-            Token::Word(Word::Break) => self.lexer.advance().and_then(|()| self.leave_loop()),
+            Token::Word(Keyword::If) => self.if_statement(line),
+            Token::Word(Keyword::While) => self.while_statement(line),
+            Token::Word(Keyword::For) => self.for_statement(line),
+            Token::Word(Keyword::Repeat) => self.repeat_statement(line),
+            Token::Word(Keyword::Function) => self.function_statement(line),
+            Token::Word(Keyword::Local) => self.local_statement(),
+            Token::Word(Keyword::Return) => self.return_statement(),
+            Token::Word(Keyword::Break) => self.lexer.advance().and_then(|()| self.leave_loop()),
             DO => {
                 self.lexer.advance()?;
                 self.block()?;
@@ -88,22 +88,22 @@ impl Compiler<'_> {
         loop {
             self.lexer.advance()?;
             let if_false = self.condition()?;
-            self.expect(Token::Word(Word::Then))?;
+            self.expect(Token::Word(Keyword::Then))?;
             self.block()?;
-            if !matches!(self.token(), Token::Word(Word::Elseif | Word::Else)) {
+            if !matches!(self.token(), Token::Word(Keyword::Elseif | Keyword::Else)) {
                 exits = self.join_jumps(exits, if_false)?;
                 break;
             }
             let exit = self.emit_jump()?;
             exits = self.join_jumps(exits, Some(exit))?;
             self.patch_to_here(if_false)?;
-            if self.accept(Token::Word(Word::Else))? {
+            if self.accept(Token::Word(Keyword::Else))? {
                 self.block()?;
                 break;
             }
         }
         self.patch_to_here(exits)?;
-        self.expect_closing(END, Token::Word(Word::If), line)
+        self.expect_closing(END, Token::Word(Keyword::If), line)
     }
 
     fn jump_back(&mut self, target: usize) -> Result<()> {
@@ -119,7 +119,7 @@ impl Compiler<'_> {
         self.expect(DO)?;
         self.block()?;
         self.jump_back(start)?;
-        self.expect_closing(END, Token::Word(Word::While), line)?;
+        self.expect_closing(END, Token::Word(Keyword::While), line)?;
         self.close_block()?;
         self.patch_to_here(exits)
     }
@@ -130,7 +130,7 @@ impl Compiler<'_> {
         self.open_block(false);
         self.lexer.advance()?;
         self.statements()?;
-        self.expect_closing(Token::Word(Word::Until), Token::Word(Word::Repeat), line)?;
+        self.expect_closing(Token::Word(Keyword::Until), Token::Word(Keyword::Repeat), line)?;
         let repeats = self.condition()?;
         if self.function.blocks.last().is_some_and(|block| block.is_captured) {
             // The body's upvalues must be closed both when repeating and when exiting.
@@ -165,10 +165,10 @@ impl Compiler<'_> {
         let name = self.expect_name()?;
         match self.token() {
             ASSIGN => self.numeric_for(name, line),
-            COMMA | Token::Word(Word::In) => self.generic_for(name),
+            COMMA | Token::Word(Keyword::In) => self.generic_for(name),
             _ => self.fail("'=' or 'in' expected"),
         }?;
-        self.expect_closing(END, Token::Word(Word::For), line)?;
+        self.expect_closing(END, Token::Word(Keyword::For), line)?;
         self.close_block()
     }
 
@@ -203,7 +203,7 @@ impl Compiler<'_> {
         self.declare_hidden(&["(for generator)", "(for state)", "(for control)"])?;
         self.declare(name)?;
         let count = 1 + self.declare_further_names()?;
-        self.expect(Token::Word(Word::In))?;
+        self.expect(Token::Word(Keyword::In))?;
         let line = self.lexer.line;
         let (last, values) = self.expression_list()?;
         self.adjust_values(last, values, 3)?;
@@ -273,7 +273,7 @@ impl Compiler<'_> {
 
     fn local_statement(&mut self) -> Result<()> {
         self.lexer.advance()?;
-        let is_function = self.accept(Token::Word(Word::Function))?;
+        let is_function = self.accept(Token::Word(Keyword::Function))?;
         let name = self.expect_name()?;
         self.declare(name)?;
         if is_function {

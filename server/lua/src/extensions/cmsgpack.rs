@@ -1,8 +1,8 @@
 //! `cmsgpack`: MessagePack encoding and decoding. It matches lua-cmsgpack 0.4, including which tables are encoded as
 //! arrays, which numbers are encoded as integers, the nesting limit, and how multi-object streams are returned.
 
-use super::{DEPTH_MAX, IntegerKeys, list_for, set_text};
-use crate::{Buffer, Lua, Result, Table, Value, View};
+use super::{DEPTH_MAX, IntegerKeySummary, list_for, set_text};
+use crate::{MeteredVec, Lua, Result, Table, Value, ValueView};
 
 /// The maximum nesting depth when packing. More deeply nested tables are packed as nil.
 const NESTING_MAX: usize = 16;
@@ -41,21 +41,21 @@ fn pack(lua: &mut Lua) -> Result<usize> {
     lua.return_buffer(out)
 }
 
-fn encode(lua: &Lua, out: &mut Buffer, value: Value, depth: usize) -> Result<()> {
+fn encode(lua: &Lua, out: &mut MeteredVec, value: Value, depth: usize) -> Result<()> {
     lua.charge(4)?;
     match value.view() {
-        View::Str(text) => encode_bytes(out, lua.bytes(text)),
-        View::Number(n) => encode_number(out, n),
-        View::Bool(is_true) => out.push(if is_true { 0xc3 } else { 0xc2 }),
-        View::Table(table) if depth < NESTING_MAX => encode_table(lua, out, table, depth + 1),
+        ValueView::Str(text) => encode_bytes(out, lua.bytes(text)),
+        ValueView::Number(n) => encode_number(out, n),
+        ValueView::Bool(is_true) => out.push(if is_true { 0xc3 } else { 0xc2 }),
+        ValueView::Table(table) if depth < NESTING_MAX => encode_table(lua, out, table, depth + 1),
         _ => out.push(0xc0),
     }
 }
 
 /// Encodes a table as an array if it is empty or its keys are exactly 1 to n, and as a map otherwise.
-fn encode_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Result<()> {
-    if let Some(IntegerKeys { count, .. }) =
-        IntegerKeys::of(lua, table)?.filter(|keys| keys.max == keys.count as f64)
+fn encode_table(lua: &Lua, out: &mut MeteredVec, table: Table, depth: usize) -> Result<()> {
+    if let Some(IntegerKeySummary { count, .. }) =
+        IntegerKeySummary::of(lua, table)?.filter(|keys| keys.max == keys.count as f64)
     {
         encode_head(out, count, 0x90, 0xdc)?;
         return (1..count + 1).try_for_each(|index| encode(lua, out, lua.raw_get_index(table, index), depth));
@@ -76,14 +76,14 @@ fn encode_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Resu
 
 /// Appends a type tag, followed by `bytes`.
 #[inline]
-fn tagged<const N: usize>(out: &mut Buffer, tag: u8, bytes: [u8; N]) -> Result<()> {
+fn tagged<const N: usize>(out: &mut MeteredVec, tag: u8, bytes: [u8; N]) -> Result<()> {
     out.push(tag)?;
     out.extend(&bytes)
 }
 
 /// Appends the header of an array or map, encoding `len` in 4, 16 or 32 bits. `small` and `wide` are the type tags for
 /// the 4-bit and 16-bit forms.
-fn encode_head(out: &mut Buffer, len: usize, small: u8, wide: u8) -> Result<()> {
+fn encode_head(out: &mut MeteredVec, len: usize, small: u8, wide: u8) -> Result<()> {
     match len {
         0..=15 => out.push(small | len as u8),
         16..=0xffff => tagged(out, wide, (len as u16).to_be_bytes()),
@@ -91,7 +91,7 @@ fn encode_head(out: &mut Buffer, len: usize, small: u8, wide: u8) -> Result<()> 
     }
 }
 
-fn encode_bytes(out: &mut Buffer, bytes: &[u8]) -> Result<()> {
+fn encode_bytes(out: &mut MeteredVec, bytes: &[u8]) -> Result<()> {
     match bytes.len() {
         len @ 0..=31 => out.push(0xa0 | len as u8)?,
         len @ 32..=0xff => tagged(out, 0xd9, [len as u8])?,
@@ -101,7 +101,7 @@ fn encode_bytes(out: &mut Buffer, bytes: &[u8]) -> Result<()> {
     out.extend(bytes)
 }
 
-fn encode_number(out: &mut Buffer, n: f64) -> Result<()> {
+fn encode_number(out: &mut MeteredVec, n: f64) -> Result<()> {
     // Pack the number as an integer if an `i64` represents it exactly. 2^63 must be excluded explicitly, because the
     // saturating cast lets it pass the round-trip check.
     if n as i64 as f64 == n && n < -(i64::MIN as f64) {
@@ -115,7 +115,7 @@ fn encode_number(out: &mut Buffer, n: f64) -> Result<()> {
     }
 }
 
-fn encode_integer(out: &mut Buffer, n: i64) -> Result<()> {
+fn encode_integer(out: &mut MeteredVec, n: i64) -> Result<()> {
     match n {
         -32..=127 => out.push(n as u8),
         128..=0xff => tagged(out, 0xcc, [n as u8]),

@@ -72,15 +72,15 @@ pub fn set_text(lua: &mut Lua, table: Table, name: &str, text: impl AsRef<[u8]>)
 }
 
 /// A summary of a table whose keys, if any, are all positive integers.
-struct IntegerKeys {
+struct IntegerKeySummary {
     max: f64,
     count: usize,
 }
 
-impl IntegerKeys {
+impl IntegerKeySummary {
     /// Summarizes the keys of `table`. Returns `None` if any key is not a positive integer.
-    fn of(lua: &Lua, table: Table) -> Result<Option<IntegerKeys>> {
-        let mut indices = IntegerKeys { max: 0.0, count: 0 };
+    fn of(lua: &Lua, table: Table) -> Result<Option<IntegerKeySummary>> {
+        let mut indices = IntegerKeySummary { max: 0.0, count: 0 };
         let mut cursor = 0;
         while let Some((key, _)) = lua.next_entry(table, &mut cursor)? {
             let Some(index) = index_of(key) else { return Ok(None) };

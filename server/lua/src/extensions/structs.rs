@@ -3,7 +3,7 @@
 
 use crate::meter::{BYTES_PER_STEP, CHUNK_LEN};
 use crate::number::to_integer;
-use crate::{Buffer, Lua, Result, Table, Text, Value};
+use crate::{MeteredVec, Lua, Result, Table, StringBytes, Value};
 
 /// The maximum size of an integer in bytes.
 const INTEGER_MAX: usize = 32;
@@ -18,17 +18,17 @@ pub(super) fn library(lua: &mut Lua) -> Result<Table> {
 }
 
 /// A format string that is being parsed.
-struct Format {
-    text: Text,
+struct FormatParser {
+    text: StringBytes,
     at: usize,
     big_endian: bool,
     align: usize,
 }
 
-impl Format {
+impl FormatParser {
     /// Reads the format from the first argument.
-    fn new(lua: &mut Lua) -> Result<Format> {
-        Ok(Format { text: lua.check_text(1)?, at: 0, big_endian: false, align: 1 })
+    fn new(lua: &mut Lua) -> Result<FormatParser> {
+        Ok(FormatParser { text: lua.check_text(1)?, at: 0, big_endian: false, align: 1 })
     }
 
     /// Returns the next option and its size. A NUL ends the format.
@@ -114,7 +114,7 @@ fn is_integer(option: u8) -> bool {
 }
 
 fn pack(lua: &mut Lua) -> Result<usize> {
-    let mut format = Format::new(lua)?;
+    let mut format = FormatParser::new(lua)?;
     let mut out = lua.buffer();
     let mut arg = 1;
     while let Some((option, size)) = format.next(lua)? {
@@ -158,7 +158,7 @@ fn to_unsigned(n: f64) -> u64 {
 }
 
 /// Appends a number as an integer of `size` bytes. The integer is zero-extended if `size` is more than 8.
-fn put_integer(out: &mut Buffer, number: f64, size: usize, big_endian: bool) -> Result<()> {
+fn put_integer(out: &mut MeteredVec, number: f64, size: usize, big_endian: bool) -> Result<()> {
     let mut bytes = [0; INTEGER_MAX];
     bytes[..8].copy_from_slice(&to_unsigned(number).to_le_bytes());
     if big_endian {
@@ -209,7 +209,7 @@ fn terminated_len(lua: &mut Lua, text: &[u8]) -> Result<usize> {
 }
 
 fn unpack(lua: &mut Lua) -> Result<usize> {
-    let mut format = Format::new(lua)?;
+    let mut format = FormatParser::new(lua)?;
     let data = lua.check_text(2)?;
     let start = lua.opt_integer(3, 1)?;
     if start == 0 {
@@ -253,7 +253,7 @@ fn unpack(lua: &mut Lua) -> Result<usize> {
 }
 
 fn size(lua: &mut Lua) -> Result<usize> {
-    let mut format = Format::new(lua)?;
+    let mut format = FormatParser::new(lua)?;
     let mut total: usize = 0;
     while let Some((option, size)) = format.next(lua)? {
         total = total.saturating_add(format.padding(total, option, size));

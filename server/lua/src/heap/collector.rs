@@ -9,12 +9,12 @@ use super::table::TableData;
 use super::{Heap, MetaField};
 use crate::code::Prototype;
 use crate::meter::CHUNK_LEN;
-use crate::value::{Result, Str, Table, Value, View};
+use crate::value::{Result, Str, Table, Value, ValueView};
 use std::mem::take;
 
 /// Whether a table's keys and values are weak references.
 #[derive(Clone, Copy, Default)]
-struct Weakness {
+struct WeakMode {
     keys: bool,
     values: bool,
 }
@@ -27,7 +27,7 @@ struct Marker<'a> {
     /// The work list of marked objects that are not fully traced yet. For a table, the number is the index of the next
     /// entry to trace.
     pending: Vec<(Value, usize)>,
-    weak: Vec<(Table, Weakness)>,
+    weak: Vec<(Table, WeakMode)>,
 }
 
 impl Heap {
@@ -64,14 +64,14 @@ impl Heap {
     /// Whether a value is an unmarked object. Strings need no check, because they are marked even in weak tables.
     fn is_garbage(&self, value: Value) -> bool {
         match value.view() {
-            View::Table(table) => !self.tables.is_marked(table.0),
-            View::Function(function) => !self.functions.is_marked(function.0),
-            View::Thread(thread) => !self.threads.is_marked(thread.0),
+            ValueView::Table(table) => !self.tables.is_marked(table.0),
+            ValueView::Function(function) => !self.functions.is_marked(function.0),
+            ValueView::Thread(thread) => !self.threads.is_marked(thread.0),
             _ => false,
         }
     }
 
-    fn clear_weak(&self, table: &mut TableData, weakness: Weakness) -> Result<()> {
+    fn clear_weak(&self, table: &mut TableData, weakness: WeakMode) -> Result<()> {
         for piece in table.array.chunks_mut(CHUNK_LEN).filter(|_| weakness.values) {
             self.meter.charge(piece.len())?;
             piece.iter_mut().filter(|value| self.is_garbage(**value)).for_each(|value| *value = Value::NIL);
@@ -93,10 +93,10 @@ impl Marker<'_> {
             return;
         }
         let is_new = match value.view() {
-            View::Str(string) => return self.mark_string(string),
-            View::Table(table) => self.heap.tables.mark(table.0),
-            View::Function(function) => self.heap.functions.mark(function.0),
-            View::Thread(thread) => self.heap.threads.mark(thread.0),
+            ValueView::Str(string) => return self.mark_string(string),
+            ValueView::Table(table) => self.heap.tables.mark(table.0),
+            ValueView::Function(function) => self.heap.functions.mark(function.0),
+            ValueView::Thread(thread) => self.heap.threads.mark(thread.0),
             _ => false,
         };
         if is_new {
@@ -141,19 +141,19 @@ impl Marker<'_> {
         while let Some((object, from)) = self.pending.pop() {
             self.heap.meter.charge(16)?;
             match object.view() {
-                View::Table(table) => {
+                ValueView::Table(table) => {
                     let weakness = self.weakness(table);
                     let mut data = take(&mut self.heap.tables[table.0]);
                     self.visit_table(table, &mut data, weakness, from);
                     self.heap.tables[table.0] = data;
                 }
-                View::Function(function) => {
+                ValueView::Function(function) => {
                     let data = take(&mut self.heap.functions[function.0]);
                     let visited = self.visit_function(&data);
                     self.heap.functions[function.0] = data;
                     visited?;
                 }
-                View::Thread(thread) => {
+                ValueView::Thread(thread) => {
                     let Some(mut stack) = self.heap.threads[thread.0].stack.take() else { continue };
                     let visited = self.visit_stack(&mut stack);
                     self.heap.threads[thread.0].stack = Some(stack);
@@ -165,18 +165,18 @@ impl Marker<'_> {
         Ok(())
     }
 
-    fn weakness(&self, table: Table) -> Weakness {
+    fn weakness(&self, table: Table) -> WeakMode {
         /// Limits how much of `__mode` is scanned for each table. A real mode has only a few letters.
         const MODE_MAX_BYTES: usize = 64;
         let Some(mode) = self.heap.metamethod(table.into(), MetaField::Mode).as_str() else {
-            return Weakness::default();
+            return WeakMode::default();
         };
         let letters = self.heap.strings.text(mode).iter().take(MODE_MAX_BYTES).take_while(|&&byte| byte != 0);
         let has = |letter| letters.clone().any(|&byte| byte == letter);
-        Weakness { keys: has(b'k'), values: has(b'v') }
+        WeakMode { keys: has(b'k'), values: has(b'v') }
     }
 
-    fn visit_table(&mut self, table: Table, data: &mut TableData, weakness: Weakness, from: usize) {
+    fn visit_table(&mut self, table: Table, data: &mut TableData, weakness: WeakMode, from: usize) {
         let array_len = data.array.len();
         let len = data.array.len() + data.nodes.slots.len();
         let to = len.min(from + ENTRIES_PER_VISIT);

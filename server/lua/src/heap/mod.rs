@@ -12,13 +12,13 @@ mod collector;
 use crate::meter::Meter;
 use crate::value::{Function, Result, TYPE_NAMES, Table, Thread, Value};
 use arena::Arena;
-use objects::{Coroutine, FunctionData, Status, Upvalue};
+use objects::{Coroutine, FunctionData, CoroutineStatus, Upvalue};
 use roots::Roots;
 use stack::Stack;
 use std::cell::RefCell;
 use std::rc::Rc;
 use string_hash::StringHash;
-use strings::Strings;
+use strings::StringInterner;
 use table::TableData;
 
 /// A metatable field, such as `__index`.
@@ -80,7 +80,7 @@ pub(crate) struct PermanentObjects {
 }
 
 pub(crate) struct Heap {
-    pub strings: Strings,
+    pub strings: StringInterner,
     pub tables: Arena<TableData>,
     pub functions: Arena<FunctionData>,
     pub upvalues: Arena<Upvalue>,
@@ -96,7 +96,7 @@ impl Heap {
     /// Creates a heap and the stack for its main Lua thread.
     pub(crate) fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<(Heap, Stack)> {
         let mut heap = Heap {
-            strings: Strings::new(seed, string_hash, meter)?,
+            strings: StringInterner::new(seed, string_hash, meter)?,
             tables: Arena::new(),
             functions: Arena::new(),
             upvalues: Arena::new(),
@@ -117,7 +117,7 @@ impl Heap {
         heap.fixed.string_metatable = heap.new_table(0, 1)?;
         let globals = heap.new_table(0, 2)?;
         let (main, coroutine) = heap.threads.allocate(meter)?;
-        coroutine.status = Status::Active;
+        coroutine.status = CoroutineStatus::Active;
         heap.schedule_collection();
         Ok((heap, Stack::new(Thread(main), globals, meter)))
     }
@@ -143,7 +143,7 @@ impl Heap {
         let mut stack = Stack::new(Thread(thread), globals, &self.meter);
         stack.push(function.into())?;
         self.meter.reserve(size_of::<Stack>())?;
-        *slot = Coroutine { stack: Some(Box::new(stack)), status: Status::Suspended };
+        *slot = Coroutine { stack: Some(Box::new(stack)), status: CoroutineStatus::Suspended };
         Ok(Thread(thread))
     }
 
@@ -193,7 +193,7 @@ impl PermanentObjects {
     }
 
     #[inline]
-    pub(crate) fn handler(&self, metatable: &TableData, event: MetaField, strings: &Strings) -> Value {
+    pub(crate) fn handler(&self, metatable: &TableData, event: MetaField, strings: &StringInterner) -> Value {
         let (name, hash) = self.events[event as usize];
         metatable.get_field(name, hash, strings)
     }

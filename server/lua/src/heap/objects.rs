@@ -2,7 +2,7 @@
 
 use super::PermanentObjects;
 use super::stack::Stack;
-use super::strings::Strings;
+use super::strings::StringInterner;
 use crate::Lua;
 use crate::code::Prototype;
 use crate::value::{Result, Table, Thread, Value};
@@ -10,11 +10,11 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 /// A function implemented in Rust. It pushes its results and returns how many it pushed.
-pub(crate) type Native = Rc<dyn Fn(&mut Lua) -> Result<usize>>;
+pub(crate) type NativeFn = Rc<dyn Fn(&mut Lua) -> Result<usize>>;
 
 /// A fast path that computes a native function's single result for common arguments. It needs no call frame, so the
 /// interpreter's inner loop can run it. Returns `None` to fall back to a regular call.
-pub(crate) type FastPath = fn(&[Cell<Value>], &Strings, &PermanentObjects) -> Option<Value>;
+pub(crate) type FastPathFn = fn(&[Cell<Value>], &StringInterner, &PermanentObjects) -> Option<Value>;
 
 pub(crate) struct Closure {
     pub prototype: Rc<Prototype>,
@@ -29,9 +29,9 @@ pub(crate) enum FunctionData {
     Lua(Closure),
     /// A function implemented in Rust. `state` holds values that persist between calls.
     Native {
-        body: Native,
+        body: NativeFn,
         state: Box<[Value]>,
-        shortcut: Option<FastPath>,
+        shortcut: Option<FastPathFn>,
     },
 }
 
@@ -72,7 +72,7 @@ impl Default for Upvalue {
 /// Suspended ◀── yield, resume ──▶ Active ── return, error ──▶ Dead
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Status {
+pub(crate) enum CoroutineStatus {
     Suspended,
     /// Running, or waiting for a coroutine that it resumed.
     Active,
@@ -84,7 +84,7 @@ pub(crate) enum Status {
 pub(crate) struct Coroutine {
     /// The saved stack, or `None` if the coroutine is running or dead.
     pub stack: Option<Box<Stack>>,
-    pub status: Status,
+    pub status: CoroutineStatus,
 }
 
 impl Coroutine {

@@ -2,7 +2,7 @@
 
 use super::arena::Arena;
 use super::objects::Upvalue;
-use crate::meter::{Buffer, Meter};
+use crate::meter::{MeteredVec, Meter};
 use crate::value::{Function, Result, Table, Thread, Value};
 use std::rc::Rc;
 
@@ -10,7 +10,7 @@ use std::rc::Rc;
 pub(crate) const WINDOW: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Caller {
+pub(crate) enum CallerKind {
     /// A Lua function, in the previous frame.
     Lua,
     /// Rust code, which waits for the results.
@@ -34,7 +34,7 @@ pub(crate) struct Frame {
     pub tail_calls: u32,
     /// The number of results that the caller expects, or `None` if it accepts any number.
     pub wanted: Option<u8>,
-    pub caller: Caller,
+    pub caller: CallerKind,
 }
 
 /// The upvalue of a variable that is still on the stack.
@@ -45,13 +45,13 @@ pub(crate) struct OpenUpvalue {
 }
 
 pub(crate) struct Stack {
-    pub values: Buffer<Value>,
+    pub values: MeteredVec<Value>,
     /// The position after the last value. While Lua code runs, it is valid only after an instruction that produces
     /// a variable number of values.
     pub top: usize,
-    pub frames: Buffer<Frame>,
+    pub frames: MeteredVec<Frame>,
     /// The open upvalues, sorted by ascending stack position.
-    pub open: Buffer<OpenUpvalue>,
+    pub open: MeteredVec<OpenUpvalue>,
     pub globals: Table,
     pub thread: Thread,
     /// The coroutine that resumed this one, and the native call depth at that time. This coroutine can yield only at
@@ -61,9 +61,9 @@ pub(crate) struct Stack {
 
 impl Stack {
     pub(crate) fn new(thread: Thread, globals: Table, meter: &Rc<Meter>) -> Stack {
-        let values = Buffer::new(meter);
-        let frames = Buffer::new(meter);
-        let open = Buffer::new(meter);
+        let values = MeteredVec::new(meter);
+        let frames = MeteredVec::new(meter);
+        let open = MeteredVec::new(meter);
         Stack { values, top: 0, frames, open, globals, thread, resumer: None }
     }
 
@@ -140,7 +140,7 @@ impl Stack {
 /// Closes the open upvalues at or above stack position `from`. `value_at` returns the value at a stack position.
 #[inline]
 pub(crate) fn close_upvalues(
-    open: &mut Buffer<OpenUpvalue>,
+    open: &mut MeteredVec<OpenUpvalue>,
     from: usize,
     upvalues: &mut Arena<Upvalue>,
     value_at: impl Fn(usize) -> Value,

@@ -5,7 +5,7 @@
 
 use super::arena::Arena;
 use super::string_hash::StringHash;
-use crate::meter::{BYTES_PER_STEP, Buffer, CHUNK_LEN, Meter};
+use crate::meter::{BYTES_PER_STEP, MeteredVec, CHUNK_LEN, Meter};
 use crate::value::{Result, Str, Value};
 use foldhash::SharedSeed;
 use foldhash::fast::FoldHasher;
@@ -25,43 +25,43 @@ const INDEX_MIN_LEN: usize = 1024;
 
 /// The bytes of a string. A clone is cheap, and does not borrow the Lua state.
 #[derive(Clone)]
-pub struct Text(Storage);
+pub struct StringBytes(Storage);
 
 #[derive(Clone)]
 enum Storage {
     Inline(u8, [u8; INLINE_BYTES]),
     Shared(Rc<[u8]>),
     /// A long string, kept in the buffer where it was built to avoid a copy.
-    Built(Rc<Buffer>),
+    Built(Rc<MeteredVec>),
 }
 
-impl Text {
-    /// Copies `bytes` into a new `Text`, without interning it or counting its memory.
+impl StringBytes {
+    /// Copies `bytes` into a new `StringBytes`, without interning it or counting its memory.
     #[inline]
-    pub(crate) fn new(bytes: &[u8]) -> Text {
+    pub(crate) fn new(bytes: &[u8]) -> StringBytes {
         if bytes.len() > INLINE_BYTES {
-            return Text(Storage::Shared(bytes.into()));
+            return StringBytes(Storage::Shared(bytes.into()));
         }
         let mut inline = [0; INLINE_BYTES];
         inline[..bytes.len()].copy_from_slice(bytes);
-        Text(Storage::Inline(bytes.len() as u8, inline))
+        StringBytes(Storage::Inline(bytes.len() as u8, inline))
     }
 }
 
-/// Returns the number of bytes that [`Text::new`] allocates for a string of length `len`.
+/// Returns the number of bytes that [`StringBytes::new`] allocates for a string of length `len`.
 #[inline]
 fn allocated_bytes(len: usize) -> usize {
     if len > INLINE_BYTES { len + 2 * size_of::<usize>() } else { 0 }
 }
 
-impl Default for Text {
+impl Default for StringBytes {
     #[inline]
-    fn default() -> Text {
-        Text(Storage::Inline(0, [0; INLINE_BYTES]))
+    fn default() -> StringBytes {
+        StringBytes(Storage::Inline(0, [0; INLINE_BYTES]))
     }
 }
 
-impl Deref for Text {
+impl Deref for StringBytes {
     type Target = [u8];
 
     #[inline]
@@ -76,7 +76,7 @@ impl Deref for Text {
 
 #[derive(Default)]
 pub(crate) struct Entry {
-    text: Text,
+    text: StringBytes,
     seeded_hash: u32,
     /// Computed lazily; 0 until then.
     lua_hash: Cell<u32>,
@@ -97,7 +97,7 @@ impl Bucket {
     }
 }
 
-pub(crate) struct Strings {
+pub(crate) struct StringInterner {
     pub arena: Arena<Entry>,
     /// The intern table. It uses linear probing, and is kept at most half full.
     index: Vec<Bucket>,
@@ -108,9 +108,9 @@ pub(crate) struct Strings {
     meter: Rc<Meter>,
 }
 
-impl Strings {
-    pub(crate) fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<Strings> {
-        Ok(Strings {
+impl StringInterner {
+    pub(crate) fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<StringInterner> {
+        Ok(StringInterner {
             arena: Arena::new(),
             index: meter.vector(&[], INDEX_MIN_LEN, Bucket::EMPTY)?,
             count: 0,
@@ -122,14 +122,14 @@ impl Strings {
     }
 
     #[inline]
-    pub(crate) fn text(&self, string: Str) -> &Text {
+    pub(crate) fn text(&self, string: Str) -> &StringBytes {
         &self.arena[string.0].text
     }
 
     /// Returns the string with these bytes, and creates it if necessary.
     pub(crate) fn intern(&mut self, bytes: &[u8]) -> Result<Str> {
         if bytes.len() > CHUNK_LEN {
-            let mut buffer = Buffer::new(&self.meter);
+            let mut buffer = MeteredVec::new(&self.meter);
             buffer.extend(bytes)?;
             return self.intern_buffer(buffer);
         }
@@ -140,10 +140,10 @@ impl Strings {
         }
         let allocated = allocated_bytes(bytes.len());
         self.meter.reserve(allocated)?;
-        self.insert(hash, || Text::new(bytes)).inspect_err(|_| self.meter.release(allocated))
+        self.insert(hash, || StringBytes::new(bytes)).inspect_err(|_| self.meter.release(allocated))
     }
 
-    pub(crate) fn intern_buffer(&mut self, mut buffer: Buffer) -> Result<Str> {
+    pub(crate) fn intern_buffer(&mut self, mut buffer: MeteredVec) -> Result<Str> {
         if buffer.len() <= CHUNK_LEN {
             return self.intern(&buffer);
         }
@@ -158,13 +158,13 @@ impl Strings {
             }
         }
         if buffer.capacity() > buffer.len() + buffer.len() / 4 {
-            let mut exact = Buffer::new(&self.meter);
+            let mut exact = MeteredVec::new(&self.meter);
             if exact.reserve(buffer.len()).is_ok() {
                 exact.extend(&buffer)?;
                 buffer = exact;
             }
         }
-        self.insert(hash as u32, || Text(Storage::Built(Rc::new(buffer))))
+        self.insert(hash as u32, || StringBytes(Storage::Built(Rc::new(buffer))))
     }
 
     /// Looks up an interned string. Requires: `bytes` is at most `CHUNK_LEN` bytes long.
@@ -199,7 +199,7 @@ impl Strings {
     }
 
     #[inline]
-    fn insert(&mut self, hash: u32, text: impl FnOnce() -> Text) -> Result<Str> {
+    fn insert(&mut self, hash: u32, text: impl FnOnce() -> StringBytes) -> Result<Str> {
         if self.count * 2 >= self.index.len() {
             self.resize_index(self.index.len() * 2)?;
         }

@@ -7,7 +7,7 @@
 //! Lua's hashes are unseeded, so an attacker can choose keys that collide. To prevent hash flooding, a table switches
 //! to seeded hashes when one of its chains gets too long.
 
-use super::strings::Strings;
+use super::strings::StringInterner;
 use crate::meter::{CHUNK_LEN, Meter};
 use crate::value::{Error, Result, Table, Value};
 
@@ -40,7 +40,7 @@ enum InsertError {
 
 /// The hash part of a table.
 #[derive(Default)]
-pub(crate) struct Nodes {
+pub(crate) struct HashPart {
     /// The length is zero or a power of two.
     pub slots: Box<[Node]>,
     /// All nodes at or after this index are in use.
@@ -48,21 +48,21 @@ pub(crate) struct Nodes {
     is_seeded: bool,
 }
 
-impl Nodes {
+impl HashPart {
     #[inline]
-    fn new(len: usize, is_seeded: bool, meter: &Meter) -> Result<Nodes> {
+    fn new(len: usize, is_seeded: bool, meter: &Meter) -> Result<HashPart> {
         if len == 0 {
-            return Ok(Nodes { is_seeded, ..Nodes::default() });
+            return Ok(HashPart { is_seeded, ..HashPart::default() });
         } else if len > 1 << SIZE_MAX_BITS {
             return Err(Error::Memory);
         }
         let slots = meter.vector(&[], len.next_power_of_two(), Node::FREE)?.into_boxed_slice();
-        Ok(Nodes { last_free: slots.len() as u32, slots, is_seeded })
+        Ok(HashPart { last_free: slots.len() as u32, slots, is_seeded })
     }
 
     /// Returns the node at which a key's chain starts. Requires: `slots` is not empty.
     #[inline]
-    fn main_position(&self, key: Value, strings: &Strings) -> usize {
+    fn main_position(&self, key: Value, strings: &StringInterner) -> usize {
         let mask = self.slots.len() as u32 - 1;
         let (low, high) = (key.bits() as u32, (key.bits() >> 32) as u32);
         let position = if self.is_seeded {
@@ -91,13 +91,13 @@ impl Nodes {
     }
 
     #[inline]
-    fn find(&self, key: Value, strings: &Strings) -> Option<usize> {
+    fn find(&self, key: Value, strings: &StringInterner) -> Option<usize> {
         if self.slots.is_empty() { None } else { self.find_from(self.main_position(key, strings), key) }
     }
 
     /// Finds a string whose Lua hash is known.
     #[inline]
-    fn find_field(&self, key: Value, hash: u32, strings: &Strings) -> Option<usize> {
+    fn find_field(&self, key: Value, hash: u32, strings: &StringInterner) -> Option<usize> {
         if self.is_seeded {
             return self.find_seeded(key, strings);
         }
@@ -105,7 +105,7 @@ impl Nodes {
     }
 
     #[cold]
-    fn find_seeded(&self, key: Value, strings: &Strings) -> Option<usize> {
+    fn find_seeded(&self, key: Value, strings: &StringInterner) -> Option<usize> {
         self.find(key, strings)
     }
 
@@ -125,7 +125,7 @@ impl Nodes {
         &mut self,
         key: Value,
         value: Value,
-        strings: &Strings,
+        strings: &StringInterner,
     ) -> std::result::Result<(), InsertError> {
         if self.slots.is_empty() {
             return Err(InsertError::Full);
@@ -162,7 +162,7 @@ impl Nodes {
 #[derive(Default)]
 pub(crate) struct TableData {
     pub array: Box<[Value]>,
-    pub nodes: Nodes,
+    pub nodes: HashPart,
     pub metatable: Option<Table>,
     pub is_readonly: bool,
 }
@@ -187,7 +187,7 @@ impl TableData {
             self.array = meter.vector(&[], array_len, Value::NIL)?.into_boxed_slice();
         }
         if nodes_len > 0 {
-            self.nodes = Nodes::new(nodes_len, false, meter)?;
+            self.nodes = HashPart::new(nodes_len, false, meter)?;
         }
         Ok(())
     }
@@ -197,19 +197,19 @@ impl TableData {
     }
 
     #[inline]
-    pub(crate) fn get(&self, key: Value, strings: &Strings) -> Value {
+    pub(crate) fn get(&self, key: Value, strings: &StringInterner) -> Value {
         match self.array.get(array_position(key)) {
             Some(&value) => value,
             None => self.get_from_nodes(key, strings),
         }
     }
 
-    fn get_from_nodes(&self, key: Value, strings: &Strings) -> Value {
+    fn get_from_nodes(&self, key: Value, strings: &StringInterner) -> Value {
         self.nodes.find(normalize(key), strings).map_or(Value::NIL, |node| self.nodes.slots[node].value)
     }
 
     #[inline]
-    pub(crate) fn get_index(&self, index: usize, strings: &Strings) -> Value {
+    pub(crate) fn get_index(&self, index: usize, strings: &StringInterner) -> Value {
         match self.array.get(index.wrapping_sub(1)) {
             Some(&value) => value,
             None => self.get_from_nodes(index.into(), strings),
@@ -218,13 +218,13 @@ impl TableData {
 
     /// Looks up a string key whose Lua hash is already known.
     #[inline]
-    pub(crate) fn get_field(&self, key: Value, hash: u32, strings: &Strings) -> Value {
+    pub(crate) fn get_field(&self, key: Value, hash: u32, strings: &StringInterner) -> Value {
         self.nodes.find_field(key, hash, strings).map_or(Value::NIL, |node| self.nodes.slots[node].value)
     }
 
     /// Returns the slot for a key's value, if there is one.
     #[inline]
-    pub(crate) fn slot(&mut self, key: Value, strings: &Strings) -> Option<&mut Value> {
+    pub(crate) fn slot(&mut self, key: Value, strings: &StringInterner) -> Option<&mut Value> {
         let position = array_position(key);
         if position < self.array.len() {
             Some(&mut self.array[position])
@@ -233,19 +233,19 @@ impl TableData {
         }
     }
 
-    fn node_slot(&mut self, key: Value, strings: &Strings) -> Option<&mut Value> {
+    fn node_slot(&mut self, key: Value, strings: &StringInterner) -> Option<&mut Value> {
         let node = self.nodes.find(normalize(key), strings).filter(|_| !key.is_nil())?;
         Some(&mut self.nodes.slots[node].value)
     }
 
     #[inline]
-    pub(crate) fn field_slot(&mut self, key: Value, hash: u32, strings: &Strings) -> Option<&mut Value> {
+    pub(crate) fn field_slot(&mut self, key: Value, hash: u32, strings: &StringInterner) -> Option<&mut Value> {
         self.nodes.find_field(key, hash, strings).map(|node| &mut self.nodes.slots[node].value)
     }
 
     /// Inserts or updates an entry. Requires: the key is neither nil nor NaN.
     #[inline]
-    pub(crate) fn set(&mut self, key: Value, value: Value, strings: &Strings, meter: &Meter) -> Result<()> {
+    pub(crate) fn set(&mut self, key: Value, value: Value, strings: &StringInterner, meter: &Meter) -> Result<()> {
         match self.slot(key, strings) {
             Some(slot) => *slot = value,
             None => self.insert(key, value, strings, meter)?,
@@ -258,7 +258,7 @@ impl TableData {
         &mut self,
         key: Value,
         value: Value,
-        strings: &Strings,
+        strings: &StringInterner,
         meter: &Meter,
     ) -> Result<()> {
         let key = normalize(key);
@@ -322,7 +322,7 @@ impl TableData {
     }
 
     /// Grows the array part to at least `len` slots.
-    pub(crate) fn grow_array(&mut self, len: usize, strings: &Strings, meter: &Meter) -> Result<()> {
+    pub(crate) fn grow_array(&mut self, len: usize, strings: &StringInterner, meter: &Meter) -> Result<()> {
         if len <= self.array.len() {
             return Ok(());
         }
@@ -335,10 +335,10 @@ impl TableData {
         array_len: usize,
         nodes_len: usize,
         is_seeded: bool,
-        strings: &Strings,
+        strings: &StringInterner,
         meter: &Meter,
     ) -> Result<()> {
-        let mut new = TableData { nodes: Nodes::new(nodes_len, is_seeded, meter)?, ..TableData::default() };
+        let mut new = TableData { nodes: HashPart::new(nodes_len, is_seeded, meter)?, ..TableData::default() };
         let is_complete = self.copy_into(&mut new, array_len, strings, meter);
         if is_complete == Ok(true) {
             if array_len != self.array.len() {
@@ -357,7 +357,7 @@ impl TableData {
         &self,
         new: &mut TableData,
         array_len: usize,
-        strings: &Strings,
+        strings: &StringInterner,
         meter: &Meter,
     ) -> Result<bool> {
         let (kept, cut_off) = self.array.split_at(array_len.min(self.array.len()));
@@ -385,7 +385,7 @@ impl TableData {
     }
 
     /// Returns the result of `#t`: an index `n` such that `t[n + 1]` is nil, and either `n` is 0 or `t[n]` is not nil.
-    pub(crate) fn border(&self, strings: &Strings, meter: &Meter) -> usize {
+    pub(crate) fn border(&self, strings: &StringInterner, meter: &Meter) -> usize {
         let len = self.array.len();
         if self.array.last().is_some_and(|last| last.is_nil()) {
             return bisect(0, len, |index| self.array[index - 1].is_nil());
@@ -413,7 +413,7 @@ impl TableData {
     /// Returns the cursor that resumes iteration after `key`, or `None` if the table has no such key. A nil key starts
     /// from the beginning.
     #[inline]
-    pub(crate) fn cursor_after(&self, key: Value, strings: &Strings) -> Option<usize> {
+    pub(crate) fn cursor_after(&self, key: Value, strings: &StringInterner) -> Option<usize> {
         let position = array_position(key);
         if position < self.array.len() {
             return Some(position + 1);

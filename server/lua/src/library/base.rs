@@ -1,15 +1,15 @@
 //! The global functions.
 
-use super::{Functions, integer};
+use super::{FunctionList, integer};
 use crate::Lua;
 use crate::compiler::until_nul;
 use crate::heap::MetaField;
 use crate::number::{skip_spaces, split_sign};
-use crate::value::{Error, Function, Result, Value, View};
+use crate::value::{Error, Function, Result, Value, ValueView};
 use crate::vm::calls::{FRAMES_MAX, NATIVE_DEPTH_MAX, StackMark};
-use crate::vm::inspect::Level;
+use crate::vm::inspect::StackLevel;
 
-const FUNCTIONS: Functions = &[
+const FUNCTIONS: FunctionList = &[
     ("assert", assert),
     ("collectgarbage", collectgarbage),
     ("error", error),
@@ -166,8 +166,8 @@ fn function_or_level(lua: &mut Lua, default_level: Option<i32>) -> Result<Functi
     };
     let level = usize::try_from(level).map_err(|_| lua.arg_error(1, "level must be non-negative"))?;
     match lua.level(level) {
-        Some(Level::Frame(index)) => Ok(lua.stack.frames[index].function),
-        Some(Level::Tail) => {
+        Some(StackLevel::Frame(index)) => Ok(lua.stack.frames[index].function),
+        Some(StackLevel::Tail) => {
             Err(lua.error(format!("no function environment for tail call at level {level}")))
         }
         None => Err(lua.arg_error(1, "invalid level")),
@@ -324,9 +324,9 @@ fn tostring(lua: &mut Lua) -> Result<usize> {
         return lua.return_value(text);
     }
     match value.view() {
-        View::Nil => lua.return_bytes(b"nil"),
-        View::Bool(is_true) => lua.return_bytes(if is_true { b"true" } else { b"false" }),
-        View::Null => lua.return_bytes(b"userdata: (nil)"),
+        ValueView::Nil => lua.return_bytes(b"nil"),
+        ValueView::Bool(is_true) => lua.return_bytes(if is_true { b"true" } else { b"false" }),
+        ValueView::Null => lua.return_bytes(b"userdata: (nil)"),
         _ => lua.return_bytes(format!("{}: {:#x}", value.type_name(), value.address()).as_bytes()),
     }
 }

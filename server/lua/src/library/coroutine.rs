@@ -1,11 +1,11 @@
 //! The `coroutine` library.
 
-use super::Functions;
+use super::FunctionList;
 use super::base::catch;
 use crate::Lua;
 use crate::value::{Error, Result, Thread, Value};
 
-pub(super) const FUNCTIONS: Functions = &[
+pub(super) const FUNCTIONS: FunctionList = &[
     ("create", |lua| new_thread(lua).and_then(|thread| lua.return_value(thread))),
     ("resume", resume),
     ("running", |lua| lua.return_value(lua.stack.resumer.map_or(Value::NIL, |_| lua.stack.thread.into()))),

@@ -1,7 +1,7 @@
 //! `string.format`, matching glibc's output.
 
 use crate::Lua;
-use crate::meter::{Buffer, CHUNK_LEN};
+use crate::meter::{MeteredVec, CHUNK_LEN};
 use crate::number::{Notation, append_float, to_integer};
 use crate::patterns::find_byte;
 use crate::value::Result;
@@ -42,7 +42,7 @@ pub(super) fn format(lua: &mut Lua) -> Result<usize> {
 }
 
 /// Formats argument `number`, and appends it to `out`.
-fn convert(lua: &mut Lua, out: &mut Buffer, spec: &Spec<'_>, letter: u8, number: usize) -> Result<()> {
+fn convert(lua: &mut Lua, out: &mut MeteredVec, spec: &Spec<'_>, letter: u8, number: usize) -> Result<()> {
     match letter {
         b's' => spec.append_text(out, &lua.check_text(number)?),
         b'q' => append_quoted(out, &lua.check_text(number)?),
@@ -80,7 +80,7 @@ fn to_unsigned(number: f64) -> u64 {
     if number >= HALF { to_integer(number - HALF) as u64 ^ 1 << 63 } else { to_integer(number) as u64 }
 }
 
-fn append_quoted(out: &mut Buffer, text: &[u8]) -> Result<()> {
+fn append_quoted(out: &mut MeteredVec, text: &[u8]) -> Result<()> {
     let is_special = |byte: &u8| matches!(byte, b'"' | b'\\' | b'\n' | b'\r' | 0);
     out.push(b'"')?;
     for run in text.chunks(CHUNK_LEN).flat_map(|piece| piece.split_inclusive(is_special)) {
@@ -140,7 +140,7 @@ impl<'a> Spec<'a> {
     }
 
     /// Appends `prefix`, the given number of zeros, and `body`, padded with spaces to the field width.
-    fn pad(&self, out: &mut Buffer, prefix: &[u8], zeros: usize, body: &[u8]) -> Result<()> {
+    fn pad(&self, out: &mut MeteredVec, prefix: &[u8], zeros: usize, body: &[u8]) -> Result<()> {
         let spaces = self.width.saturating_sub(prefix.len() + zeros + body.len());
         if spaces + prefix.len() + zeros == 0 {
             return out.extend(body);
@@ -153,7 +153,7 @@ impl<'a> Spec<'a> {
         out.fill(b' ', after)
     }
 
-    fn append_text(&self, out: &mut Buffer, text: &[u8]) -> Result<()> {
+    fn append_text(&self, out: &mut MeteredVec, text: &[u8]) -> Result<()> {
         /// Strings of at least this length are copied verbatim unless a precision is given. Lua 5.1 formats all other
         /// strings with `sprintf`, which truncates them at a NUL.
         const VERBATIM_MIN_BYTES: usize = 100;
@@ -165,7 +165,7 @@ impl<'a> Spec<'a> {
         self.pad(out, b"", 0, &text[..len])
     }
 
-    fn append_integer(&self, out: &mut Buffer, prefix: &[u8], digits: &[u8]) -> Result<()> {
+    fn append_integer(&self, out: &mut MeteredVec, prefix: &[u8], digits: &[u8]) -> Result<()> {
         match self.precision {
             Some(0) if digits == b"0" => self.pad(out, prefix, 0, b""),
             Some(precision) => self.pad(out, prefix, precision.saturating_sub(digits.len()), digits),
@@ -173,7 +173,7 @@ impl<'a> Spec<'a> {
         }
     }
 
-    fn append_unsigned(&self, out: &mut Buffer, letter: u8, integer: u64) -> Result<()> {
+    fn append_unsigned(&self, out: &mut MeteredVec, letter: u8, integer: u64) -> Result<()> {
         let mut digits = Vec::with_capacity(24);
         // Writing to a vector cannot fail.
         let _ = match letter {
@@ -193,7 +193,7 @@ impl<'a> Spec<'a> {
         self.append_integer(out, prefix, &digits)
     }
 
-    fn append_float(&self, out: &mut Buffer, letter: u8, number: f64) -> Result<()> {
+    fn append_float(&self, out: &mut MeteredVec, letter: u8, number: f64) -> Result<()> {
         let notation = match letter.to_ascii_lowercase() {
             b'e' => Notation::Exponent,
             b'f' => Notation::Fixed,

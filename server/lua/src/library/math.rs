@@ -1,6 +1,6 @@
 //! The `math` library.
 
-use super::{Functions, integer, open_library};
+use super::{FunctionList, integer, open_library};
 use crate::Lua;
 use crate::code::floor;
 use crate::number::scale;
@@ -9,7 +9,7 @@ use std::f64::consts::PI;
 
 const RADIANS_PER_DEGREE: f64 = PI / 180.0;
 
-const FUNCTIONS: Functions = &[
+const FUNCTIONS: FunctionList = &[
     ("abs", |lua| unary(lua, f64::abs)),
     ("acos", |lua| unary(lua, f64::acos)),
     ("asin", |lua| unary(lua, f64::asin)),

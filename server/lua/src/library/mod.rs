@@ -13,7 +13,7 @@ mod table;
 use crate::Lua;
 use crate::value::{Result, Table, Value};
 
-type Functions = &'static [(&'static str, fn(&mut Lua) -> Result<usize>)];
+type FunctionList = &'static [(&'static str, fn(&mut Lua) -> Result<usize>)];
 
 pub(crate) fn open(lua: &mut Lua) -> Result<()> {
     base::open(lua)?;
@@ -26,7 +26,7 @@ pub(crate) fn open(lua: &mut Lua) -> Result<()> {
 }
 
 /// Creates a global table of functions.
-fn open_library(lua: &mut Lua, name: &str, functions: Functions) -> Result<Table> {
+fn open_library(lua: &mut Lua, name: &str, functions: FunctionList) -> Result<Table> {
     let library = lua.table(0, functions.len())?;
     lua.set_field(lua.globals(), name, library)?;
     functions.iter().try_for_each(|&(name, body)| lua.register(library, name, body))?;

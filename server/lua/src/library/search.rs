@@ -1,9 +1,9 @@
 //! `string.find`, `match`, `gmatch` and `gsub`.
 
 use crate::Lua;
-use crate::meter::Buffer;
+use crate::meter::MeteredVec;
 use crate::patterns::{Capture, MatchError, Pattern, find_byte, find_text, is_plain};
-use crate::value::{Error, Result, Value, View};
+use crate::value::{Error, Result, Value, ValueView};
 use std::ops::Range;
 
 /// Resolves a 1-based string position, which counts from the end if negative. Positions before the start become 0.
@@ -132,8 +132,8 @@ pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
     let pattern = lua.check_text(2)?;
     let max = lua.opt_int(4, (subject.len() + 1).min(i32::MAX as usize) as i32)?;
     let template = match lua.arg(3).view() {
-        View::Number(_) | View::Str(_) => Some(lua.check_text(3)?),
-        View::Table(_) | View::Function(_) => None,
+        ValueView::Number(_) | ValueView::Str(_) => Some(lua.check_text(3)?),
+        ValueView::Table(_) | ValueView::Function(_) => None,
         _ => return Err(lua.arg_error(3, "string/function/table expected")),
     };
     let pattern = parse(lua, &pattern, true)?;
@@ -163,7 +163,7 @@ pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
 }
 
 /// Appends a replacement string, expanding `%0` to the match and `%1` to `%9` to its captures.
-fn append_template(lua: &mut Lua, out: &mut Buffer, mut template: &[u8], found: &Match<'_>) -> Result<()> {
+fn append_template(lua: &mut Lua, out: &mut MeteredVec, mut template: &[u8], found: &Match<'_>) -> Result<()> {
     while let Some(percent) = find_byte(&lua.meter, b'%', template)? {
         out.extend(&template[..percent])?;
         // A trailing `%` produces a NUL. This matches Lua 5.1, which reads the C string's terminator.
@@ -182,7 +182,7 @@ fn append_template(lua: &mut Lua, out: &mut Buffer, mut template: &[u8], found: 
 }
 
 /// Appends the replacement for a match when the third argument is a function or table.
-fn append_lookup(lua: &mut Lua, out: &mut Buffer, found: &Match<'_>) -> Result<()> {
+fn append_lookup(lua: &mut Lua, out: &mut MeteredVec, found: &Match<'_>) -> Result<()> {
     let source = lua.arg(3);
     let value = if source.as_function().is_some() {
         let start = lua.top();

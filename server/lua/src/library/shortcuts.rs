@@ -3,14 +3,14 @@
 use crate::Lua;
 use crate::code::floor;
 use crate::heap::PermanentObjects;
-use crate::heap::objects::{FastPath, FunctionData};
-use crate::heap::strings::Strings;
+use crate::heap::objects::{FastPathFn, FunctionData};
+use crate::heap::strings::StringInterner;
 use crate::number;
 use crate::value::{Table, Value};
 use std::cell::Cell;
 
 /// The library name, function name and fast path.
-const SHORTCUTS: [(&str, &str, FastPath); 8] = [
+const SHORTCUTS: [(&str, &str, FastPathFn); 8] = [
     ("_G", "type", |args, _, fixed| Some(fixed.type_names[args.first()?.get().type_index()])),
     ("_G", "tonumber", tonumber),
     ("math", "abs", |args, _, _| Some(only_number(args)?.abs().into())),
@@ -30,7 +30,7 @@ pub(super) fn install(lua: &mut Lua) {
 }
 
 impl Lua {
-    pub(crate) fn set_shortcut(&mut self, library: Table, name: &str, faster: FastPath) {
+    pub(crate) fn set_shortcut(&mut self, library: Table, name: &str, faster: FastPathFn) {
         if let Some(function) = self.field(library, name).as_function()
             && let FunctionData::Native { shortcut, .. } = &mut self.heap.functions[function.0]
         {
@@ -47,7 +47,7 @@ fn two_numbers(args: &[Cell<Value>]) -> Option<(f64, f64)> {
     if let [first, second] = args { first.get().as_number().zip(second.get().as_number()) } else { None }
 }
 
-fn tonumber(args: &[Cell<Value>], strings: &Strings, _: &PermanentObjects) -> Option<Value> {
+fn tonumber(args: &[Cell<Value>], strings: &StringInterner, _: &PermanentObjects) -> Option<Value> {
     /// The maximum string length for this fast path. Longer strings take the slow path, which accounts for the work
     /// done.
     const TEXT_MAX_BYTES: usize = 24;
@@ -61,7 +61,7 @@ fn tonumber(args: &[Cell<Value>], strings: &Strings, _: &PermanentObjects) -> Op
     Some(number.map_or(Value::NIL, Value::from))
 }
 
-fn byte(args: &[Cell<Value>], strings: &Strings, _: &PermanentObjects) -> Option<Value> {
+fn byte(args: &[Cell<Value>], strings: &StringInterner, _: &PermanentObjects) -> Option<Value> {
     let [string, position] = args else { return None };
     let position = position.get().as_number().filter(|&position| position >= 1.0)?;
     Some(usize::from(*strings.text(string.get().as_str()?).get(position as usize - 1)?).into())

@@ -1,7 +1,7 @@
 //! The `string` library, except for pattern matching and formatting.
 
 use super::search::{self, position};
-use super::{Functions, format, open_library};
+use super::{FunctionList, format, open_library};
 use crate::Lua;
 use crate::meter::CHUNK_LEN;
 use crate::value::Result;
@@ -10,7 +10,7 @@ use std::ops::Range;
 /// The longest result of `string.rep`.
 const REPEATED_MAX_BYTES: usize = 512 << 20;
 
-const FUNCTIONS: Functions = &[
+const FUNCTIONS: FunctionList = &[
     ("byte", byte),
     ("char", char),
     ("dump", dump),

@@ -1,11 +1,11 @@
 //! The `table` library. Its functions ignore metatables.
 
-use super::{Functions, integer, sort};
+use super::{FunctionList, integer, sort};
 use crate::Lua;
 use crate::meter::CHUNK_LEN;
 use crate::value::{Result, Table, Value};
 
-pub(super) const FUNCTIONS: Functions = &[
+pub(super) const FUNCTIONS: FunctionList = &[
     ("concat", concat),
     ("foreach", foreach),
     ("foreachi", foreachi),

@@ -1,10 +1,10 @@
 //! Function calls and returns.
 
 use crate::Lua;
-use crate::code::Varargs;
+use crate::code::VarargMode;
 use crate::heap::MetaField;
-use crate::heap::objects::{FunctionData, Native};
-use crate::heap::stack::{Caller, Frame, WINDOW};
+use crate::heap::objects::{FunctionData, NativeFn};
+use crate::heap::stack::{CallerKind, Frame, WINDOW};
 use crate::value::{Function, Result, Value};
 
 /// The maximum call depth.
@@ -58,7 +58,7 @@ impl Lua {
         }
         self.collect_if_due()?;
         self.native_depth += 1;
-        let result = match self.begin_call(start, wanted, Caller::Native) {
+        let result = match self.begin_call(start, wanted, CallerKind::Native) {
             Ok(CallStart::Entered) => self.execute(),
             other => other.map(drop),
         };
@@ -101,7 +101,7 @@ impl Lua {
         &mut self,
         start: usize,
         wanted: Option<u8>,
-        caller: Caller,
+        caller: CallerKind,
     ) -> Result<CallStart> {
         let function = match self.stack.values[start].as_function() {
             Some(function) => function,
@@ -126,7 +126,7 @@ impl Lua {
 
     /// Runs the native function of the innermost frame, and pops that frame.
     #[inline]
-    pub(crate) fn run_native(&mut self, body: &Native) -> Result<()> {
+    pub(crate) fn run_native(&mut self, body: &NativeFn) -> Result<()> {
         self.meter.charge(CALL_STEPS + self.arg_count())?;
         self.collect_if_due()?;
         let count = body(self)?;
@@ -137,10 +137,10 @@ impl Lua {
     /// Prepares to call the non-function value at `start`. Inserts its `__call` metamethod below it on the stack, so
     /// that the value becomes the metamethod's first argument.
     #[cold]
-    fn insert_call_handler(&mut self, start: usize, caller: Caller) -> Result<Function> {
+    fn insert_call_handler(&mut self, start: usize, caller: CallerKind) -> Result<Function> {
         let value = self.stack.values[start];
         let Some(handler) = self.heap.metamethod(value, MetaField::Call).as_function() else {
-            let frame = self.stack.frames.last().filter(|_| caller == Caller::Lua);
+            let frame = self.stack.frames.last().filter(|_| caller == CallerKind::Lua);
             let register = frame.and_then(|frame| u8::try_from(start - frame.base as usize).ok());
             return Err(self.operand_error("call", value, register));
         };
@@ -162,20 +162,20 @@ impl Lua {
         self.meter.charge(CALL_STEPS + count)?;
 
         // In a vararg function, the extra arguments stay where they are, and the registers begin above them.
-        let base = if varargs == Varargs::Dropped { first } else { first + count.max(parameters) };
+        let base = if varargs == VarargMode::Dropped { first } else { first + count.max(parameters) };
         self.stack.ensure(base + WINDOW)?;
         let given = count.min(parameters);
         if base != first {
             self.stack.values.copy_within(first..first + given, base);
         }
         self.stack.values[base + given..base + initialized].fill(Value::NIL);
-        if varargs == Varargs::Table {
+        if varargs == VarargMode::Table {
             self.stack.values[base + parameters] = self.arg_table(first + parameters..base)?;
         }
         (frame.base, frame.end) = (base as u32, base as u32 + registers);
         self.stack.frames.push(frame)?;
         self.stack.top = frame.end as usize;
-        if varargs == Varargs::Table { self.collect_if_due() } else { Ok(()) }
+        if varargs == VarargMode::Table { self.collect_if_due() } else { Ok(()) }
     }
 
     /// Builds the Lua 5.0-style `arg` table from the varargs at the stack positions `extra`.

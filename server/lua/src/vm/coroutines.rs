@@ -6,18 +6,18 @@
 
 use super::calls::{CallStart, NATIVE_DEPTH_MAX};
 use crate::Lua;
-use crate::heap::objects::Status;
-use crate::heap::stack::{Caller, Stack};
+use crate::heap::objects::CoroutineStatus;
+use crate::heap::stack::{CallerKind, Stack};
 use crate::value::{Error, Result, Thread};
 
 impl Lua {
     /// Returns the status name that `coroutine.status` reports.
     pub(crate) fn status_name(&self, thread: Thread) -> &'static str {
         match self.heap.threads[thread.0].status {
-            Status::Suspended => "suspended",
-            Status::Active if thread == self.stack.thread => "running",
-            Status::Active => "normal",
-            Status::Dead => "dead",
+            CoroutineStatus::Suspended => "suspended",
+            CoroutineStatus::Active if thread == self.stack.thread => "running",
+            CoroutineStatus::Active => "normal",
+            CoroutineStatus::Dead => "dead",
         }
     }
 
@@ -33,7 +33,7 @@ impl Lua {
     /// Resumes a coroutine, passing it the values from position `first` to the top of the stack. Pushes the values that
     /// the coroutine yields or returns, and returns their count.
     pub(crate) fn resume(&mut self, thread: Thread, first: usize) -> Result<usize> {
-        if self.heap.threads[thread.0].status != Status::Suspended {
+        if self.heap.threads[thread.0].status != CoroutineStatus::Suspended {
             return Err(self.runtime_error(&format!("cannot resume {} coroutine", self.status_name(thread))));
         } else if self.native_depth >= NATIVE_DEPTH_MAX {
             return Err(self.runtime_error("C stack overflow"));
@@ -48,7 +48,7 @@ impl Lua {
         let resumer = self.stack.thread;
         self.native_depth += 1;
         self.switch_to(thread);
-        self.heap.threads[thread.0].status = Status::Active;
+        self.heap.threads[thread.0].status = CoroutineStatus::Active;
         self.stack.resumer = Some((resumer, self.native_depth));
         let outcome = self.run_coroutine(first);
         self.stack.resumer = None;
@@ -69,7 +69,7 @@ impl Lua {
     /// arguments on the first resume, and the results of `yield` on later resumes.
     fn run_coroutine(&mut self, first: usize) -> Result<()> {
         let is_running = if self.stack.frames.is_empty() {
-            self.begin_call(0, None, Caller::Native)? == CallStart::Entered
+            self.begin_call(0, None, CallerKind::Native)? == CallStart::Entered
         } else {
             self.finish_call(first)?;
             !self.stack.frames.is_empty()
@@ -91,10 +91,10 @@ impl Lua {
         };
         if outcome == Err(Error::Yield) {
             stack.top = first;
-            (coroutine.stack, coroutine.status) = (Some(stack), Status::Suspended);
+            (coroutine.stack, coroutine.status) = (Some(stack), CoroutineStatus::Suspended);
         } else {
             stack.close_upvalues(0, &mut self.heap.upvalues);
-            coroutine.status = Status::Dead;
+            coroutine.status = CoroutineStatus::Dead;
             self.meter.release(size_of::<Stack>());
         }
         moved.map(|()| end - first)

@@ -3,22 +3,22 @@
 //! It is one long function so that its variables stay in the processor's registers.
 
 use crate::Lua;
-use crate::code::{Instruction, LIST_BATCH, Op, Operand, Varargs, unpack_size};
+use crate::code::{Instruction, LIST_BATCH, Op, Operand, VarargMode, unpack_size};
 use crate::heap::arena::Arena;
-use crate::heap::objects::{Closure, FunctionData, Native, Upvalue};
-use crate::heap::stack::{Caller, Frame, Stack, WINDOW, close_upvalues};
-use crate::heap::strings::Strings;
+use crate::heap::objects::{Closure, FunctionData, NativeFn, Upvalue};
+use crate::heap::stack::{CallerKind, Frame, Stack, WINDOW, close_upvalues};
+use crate::heap::strings::StringInterner;
 use crate::heap::table::TableData;
 use crate::heap::{Heap, MetaField, PermanentObjects};
 use crate::value::{Error, Table, Value};
 use std::cell::Cell;
 
 /// Why the loop has ended.
-pub(super) enum Exit {
+pub(super) enum ExitReason {
     /// The instruction needs the slow path. The frame's `pc` already points past it.
     SlowPath(Instruction),
     /// A frame has been pushed for this native function, which must now be run.
-    Native(Native),
+    Native(NativeFn),
     /// It is time to run the host's poll callback, which may abort the script.
     PollDue,
     /// A Lua function has returned to its Rust caller.
@@ -34,7 +34,7 @@ fn inherited(
     mut object: Value,
     key: Value,
     tables: &Arena<TableData>,
-    strings: &Strings,
+    strings: &StringInterner,
     fixed: &PermanentObjects,
 ) -> Option<Value> {
     const DEPTH_MAX: usize = 4;
@@ -57,7 +57,7 @@ fn inherited(
 impl Lua {
     /// Runs the innermost frame, following calls and returns. If `STEPS` is true, runs only one instruction.
     #[inline(never)]
-    pub(super) fn dispatch<const STEPS: bool>(&mut self) -> Exit {
+    pub(super) fn dispatch<const STEPS: bool>(&mut self) -> ExitReason {
         let Heap { strings, tables, functions, upvalues, threads, fixed, .. } = &mut self.heap;
         let Stack { values, top, frames, open, thread, .. } = &mut self.stack;
         let meter = &*self.meter;
@@ -111,7 +111,7 @@ impl Lua {
                 }
                 macro_rules! slow_path {
                     () => {
-                        break 'frame Exit::SlowPath(*i)
+                        break 'frame ExitReason::SlowPath(*i)
                     };
                 }
                 // Unwraps an option, or exits to the slow path.
@@ -127,7 +127,7 @@ impl Lua {
                     ($result:expr) => {
                         match $result {
                             Ok(value) => value,
-                            Err(error) => break 'frame Exit::Failed(error),
+                            Err(error) => break 'frame ExitReason::Failed(error),
                         }
                     };
                 }
@@ -137,7 +137,7 @@ impl Lua {
                         let distance = i.x() as isize;
                         pc = pc.wrapping_add_signed(distance);
                         if distance < 0 && meter.spend(distance.unsigned_abs()) {
-                            break 'frame Exit::PollDue;
+                            break 'frame ExitReason::PollDue;
                         }
                     }};
                 }
@@ -145,7 +145,7 @@ impl Lua {
                 macro_rules! poll_if_due {
                     () => {
                         if meter.is_poll_due() {
-                            break 'frame Exit::PollDue;
+                            break 'frame ExitReason::PollDue;
                         }
                     };
                 }
@@ -155,7 +155,7 @@ impl Lua {
                         (closure, base, pc) = ($closure, $base, $pc);
                         if is_poll_due {
                             entered_at = pc;
-                            break 'frame Exit::PollDue;
+                            break 'frame ExitReason::PollDue;
                         }
                         continue 'frame;
                     }};
@@ -399,7 +399,7 @@ impl Lua {
                                     pc: 0,
                                     tail_calls: 0,
                                     wanted: i.c.checked_sub(1),
-                                    caller: Caller::Lua,
+                                    caller: CallerKind::Lua,
                                 }));
                             };
                         }
@@ -411,7 +411,7 @@ impl Lua {
                                 let Some(result) = result else {
                                     push_frame!(end);
                                     *top = end;
-                                    leave!(Exit::Native(body.clone()));
+                                    leave!(ExitReason::Native(body.clone()));
                                 };
                                 reg!(i.a).set(result);
                                 *top = start + 1;
@@ -419,7 +419,7 @@ impl Lua {
                             FunctionData::Lua(callee) => {
                                 let prototype = &*callee.prototype;
                                 let first = start + 1;
-                                if prototype.varargs != Varargs::Dropped || first + WINDOW > values.len() {
+                                if prototype.varargs != VarargMode::Dropped || first + WINDOW > values.len() {
                                     slow_path!();
                                 }
                                 let given = (end - first).min(prototype.parameters.into());
@@ -444,8 +444,8 @@ impl Lua {
                         }
                         *top = start + usize::from(count);
                         frames.pop();
-                        let (Caller::Lua, Some(frame)) = (caller, frames.last()) else {
-                            leave!(Exit::Returned);
+                        let (CallerKind::Lua, Some(frame)) = (caller, frames.last()) else {
+                            leave!(ExitReason::Returned);
                         };
                         switch_frame!(closure_of!(frame), frame.base as usize, frame.pc as usize);
                     }
@@ -462,7 +462,7 @@ impl Lua {
                     Op::SetGlobal | Op::NewTable | Op::SetList | Op::Pow | Op::Concat => slow_path!(),
                 }
                 if STEPS {
-                    break 'frame Exit::Stepped;
+                    break 'frame ExitReason::Stepped;
                 }
             }
         };

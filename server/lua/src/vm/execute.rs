@@ -1,11 +1,11 @@
 //! The interpreter's outer loop, which runs slow-path instructions and the line hook.
 
 use super::calls::CallStart;
-use super::dispatch::Exit;
+use super::dispatch::ExitReason;
 use crate::Lua;
-use crate::code::{Instruction, LIST_BATCH, Op, Operand, Origin, Prototype, unpack_size};
+use crate::code::{Instruction, LIST_BATCH, Op, Operand, UpvalueSource, Prototype, unpack_size};
 use crate::heap::objects::{Closure, FunctionData};
-use crate::heap::stack::Caller;
+use crate::heap::stack::CallerKind;
 use crate::value::{Error, Result, Value};
 
 /// The number of work steps charged to the meter for a slow-path instruction.
@@ -24,26 +24,26 @@ impl Lua {
                 self.dispatch::<true>()
             };
             match exit {
-                Exit::Native(body) => self.run_native(&body)?,
-                Exit::SlowPath(i) => match i.op {
+                ExitReason::Native(body) => self.run_native(&body)?,
+                ExitReason::SlowPath(i) => match i.op {
                     Op::Call => _ = self.call_register(i, i.c.checked_sub(1))?,
                     Op::Return => {
-                        if self.return_from(i)? == Caller::Native {
+                        if self.return_from(i)? == CallerKind::Native {
                             return Ok(());
                         }
                     }
                     _ => self.run_slow_path(i)?,
                 },
-                Exit::PollDue => {
+                ExitReason::PollDue => {
                     if let Err(error) = self.meter.poll() {
                         // Advance `pc`, so that the error is attributed to the instruction that would have run next.
                         self.stack.frame().pc += 1;
                         return Err(self.fail(error));
                     }
                 }
-                Exit::Returned => return self.meter.charge(1),
-                Exit::Stepped => {}
-                Exit::Failed(error) => return Err(self.fail(error)),
+                ExitReason::Returned => return self.meter.charge(1),
+                ExitReason::Stepped => {}
+                ExitReason::Failed(error) => return Err(self.fail(error)),
             }
         }
     }
@@ -102,10 +102,10 @@ impl Lua {
         if i.b != 0 {
             self.stack.top = start + usize::from(i.b);
         }
-        self.begin_call(start, wanted, Caller::Lua)
+        self.begin_call(start, wanted, CallerKind::Lua)
     }
 
-    fn return_from(&mut self, i: Instruction) -> Result<Caller> {
+    fn return_from(&mut self, i: Instruction) -> Result<CallerKind> {
         let frame = *self.stack.frame();
         let first = frame.base as usize + usize::from(i.a);
         if i.b != 0 {
@@ -266,8 +266,8 @@ impl Lua {
         let mut upvalues = Vec::with_capacity(prototype.captures.len());
         for capture in prototype.captures.iter() {
             upvalues.push(match capture.origin {
-                Origin::Upvalue(index) => parent.upvalues[usize::from(index)],
-                Origin::Register(index) => {
+                UpvalueSource::Upvalue(index) => parent.upvalues[usize::from(index)],
+                UpvalueSource::Register(index) => {
                     let position = base as u32 + u32::from(index);
                     self.stack.upvalue_at(position, &mut self.heap.upvalues, &self.meter)?
                 }

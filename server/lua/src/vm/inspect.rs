@@ -4,7 +4,7 @@ use crate::Lua;
 use crate::code::{Op, Operand, Prototype};
 use crate::compiler::short_source;
 use crate::heap::stack::Frame;
-use crate::heap::strings::Text;
+use crate::heap::strings::StringBytes;
 use crate::value::{Function, Str, Value};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,19 +21,19 @@ pub enum FrameKind {
 pub struct FrameInfo {
     pub kind: FrameKind,
     /// The name of the chunk.
-    pub source: Text,
+    pub source: StringBytes,
     /// The shortened chunk name used in error messages.
     pub short_source: Vec<u8>,
     pub line: Option<u32>,
     pub line_defined: u32,
     /// The name by which the function was called.
-    pub name: Option<Text>,
+    pub name: Option<StringBytes>,
     pub function: Option<Function>,
 }
 
 /// What a stack level refers to: a real frame, or one that a tail call replaced.
 #[derive(Clone, Copy)]
-pub(crate) enum Level {
+pub(crate) enum StackLevel {
     /// The frame with this index.
     Frame(usize),
     Tail,
@@ -60,14 +60,14 @@ impl Lua {
     pub fn frame(&self, level: usize) -> Option<FrameInfo> {
         let without_code = |kind, source: &[u8]| FrameInfo {
             kind,
-            source: Text::new(source),
+            source: StringBytes::new(source),
             short_source: short_source(source, false),
             line: None,
             line_defined: 0,
             name: None,
             function: None,
         };
-        let Level::Frame(index) = self.level(level)? else {
+        let StackLevel::Frame(index) = self.level(level)? else {
             return Some(without_code(FrameKind::Tail, b"=(tail call)"));
         };
         let frame = &self.stack.frames[index];
@@ -86,21 +86,21 @@ impl Lua {
 
     /// Returns the names and values of the local variables of a call, in the order of their declarations. The names
     /// of a loop's hidden variables begin with a parenthesis.
-    pub fn locals(&self, level: usize) -> Vec<(Text, Value)> {
-        let Some(Level::Frame(index)) = self.level(level) else { return Vec::new() };
+    pub fn locals(&self, level: usize) -> Vec<(StringBytes, Value)> {
+        let Some(StackLevel::Frame(index)) = self.level(level) else { return Vec::new() };
         let frame = &self.stack.frames[index];
         let Some(prototype) = self.prototype_of(frame) else { return Vec::new() };
         let locals = prototype.locals_at(frame.current_pc()).zip(&self.stack.values[frame.base as usize..]);
         locals.map(|(local, &value)| (self.text(local.name), value)).collect()
     }
 
-    pub(crate) fn level(&self, mut level: usize) -> Option<Level> {
+    pub(crate) fn level(&self, mut level: usize) -> Option<StackLevel> {
         for (index, frame) in self.stack.frames.iter().enumerate().rev() {
             self.meter.spend(1);
             if level == 0 {
-                return Some(Level::Frame(index));
+                return Some(StackLevel::Frame(index));
             } else if level <= frame.tail_calls as usize {
-                return Some(Level::Tail);
+                return Some(StackLevel::Tail);
             }
             level -= 1 + frame.tail_calls as usize;
         }
@@ -115,7 +115,7 @@ impl Lua {
     /// Returns the error message prefix for a stack level, such as `name:3: `. Empty if that level is not a Lua
     /// function.
     pub fn position(&self, level: usize) -> Vec<u8> {
-        let Some(Level::Frame(index)) = self.level(level) else { return Vec::new() };
+        let Some(StackLevel::Frame(index)) = self.level(level) else { return Vec::new() };
         let frame = &self.stack.frames[index];
         let Some(prototype) = self.prototype_of(frame) else { return Vec::new() };
         let mut text = short_source(self.bytes(prototype.source), false);
@@ -123,8 +123,8 @@ impl Lua {
         text
     }
 
-    pub(crate) fn name_of(&self, variable: Variable) -> Text {
-        variable.name.map_or_else(|| Text::new(b"?"), |name| self.text(name))
+    pub(crate) fn name_of(&self, variable: Variable) -> StringBytes {
+        variable.name.map_or_else(|| StringBytes::new(b"?"), |name| self.text(name))
     }
 
     /// Returns the variable that the caller used to call the function in frame `index`, if it can be determined.

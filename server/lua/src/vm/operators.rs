@@ -8,7 +8,7 @@ use crate::heap::MetaField;
 use crate::heap::strings::compare;
 use crate::meter::CHUNK_LEN;
 use crate::number;
-use crate::value::{Result, Str, Table, Value, View};
+use crate::value::{Result, Str, Table, Value, ValueView};
 use std::cmp::Ordering;
 
 /// The longest chain of `__index` or `__newindex` tables.
@@ -142,9 +142,9 @@ impl Lua {
     #[inline]
     pub(crate) fn is_less(&mut self, left: Value, right: Value) -> Result<bool> {
         let result = match (left.view(), right.view()) {
-            (View::Number(left), View::Number(right)) => Some(left < right),
-            (View::Str(left), View::Str(right)) => Some(self.compare_strings(left, right)?.is_lt()),
-            (View::Table(_), View::Table(_)) => self.call_comparison(MetaField::Less, left, right)?,
+            (ValueView::Number(left), ValueView::Number(right)) => Some(left < right),
+            (ValueView::Str(left), ValueView::Str(right)) => Some(self.compare_strings(left, right)?.is_lt()),
+            (ValueView::Table(_), ValueView::Table(_)) => self.call_comparison(MetaField::Less, left, right)?,
             _ => None,
         };
         result.ok_or_else(|| self.order_error(left, right))
@@ -152,9 +152,9 @@ impl Lua {
 
     pub(crate) fn is_less_or_equal(&mut self, left: Value, right: Value) -> Result<bool> {
         let result = match (left.view(), right.view()) {
-            (View::Number(left), View::Number(right)) => Some(left <= right),
-            (View::Str(left), View::Str(right)) => Some(self.compare_strings(left, right)?.is_le()),
-            (View::Table(_), View::Table(_)) => {
+            (ValueView::Number(left), ValueView::Number(right)) => Some(left <= right),
+            (ValueView::Str(left), ValueView::Str(right)) => Some(self.compare_strings(left, right)?.is_le()),
+            (ValueView::Table(_), ValueView::Table(_)) => {
                 match self.call_comparison(MetaField::LessEqual, left, right)? {
                     None => self.call_comparison(MetaField::Less, right, left)?.map(|is_greater| !is_greater),
                     result => result,

@@ -1,9 +1,9 @@
 //! Detects whether functions can keep state between calls.
 
 use crate::Lua;
-use crate::code::{Op, Origin, Prototype};
+use crate::code::{Op, UpvalueSource, Prototype};
 use crate::heap::objects::{FunctionData, Upvalue};
-use crate::value::{Function, View};
+use crate::value::{Function, ValueView};
 use std::collections::HashSet;
 use std::rc::Rc;
 
@@ -31,9 +31,9 @@ impl Lua {
             for &upvalue in &closure.upvalues {
                 let Upvalue::Closed(value) = self.heap.upvalues[upvalue] else { return true };
                 match value.view() {
-                    View::Function(function) => pending.push(function),
-                    View::Table(table) if !self.is_readonly(table) => return true,
-                    View::Thread(_) => return true,
+                    ValueView::Function(function) => pending.push(function),
+                    ValueView::Table(table) if !self.is_readonly(table) => return true,
+                    ValueView::Thread(_) => return true,
                     _ => {}
                 }
             }
@@ -44,7 +44,7 @@ impl Lua {
     /// Whether `code` or a nested function mentions `setfenv`, or assigns to an upvalue marked in `outlives_call`.
     fn changes_outside(&self, code: &Prototype, outlives_call: &[bool]) -> bool {
         let in_child = |child: &Rc<Prototype>| {
-            let outlives = |origin| matches!(origin, Origin::Upvalue(at) if outlives_call[usize::from(at)]);
+            let outlives = |origin| matches!(origin, UpvalueSource::Upvalue(at) if outlives_call[usize::from(at)]);
             let captures: Vec<bool> = child.captures.iter().map(|capture| outlives(capture.origin)).collect();
             self.changes_outside(child, &captures)
         };

@@ -9,7 +9,7 @@
 //! ```
 
 use super::Sentinel;
-use super::lookups::Lookups;
+use super::lookups::HostResolver;
 use super::replies::{self, NotResp2Error};
 use super::scripts::FinishedScript;
 use config::bytes_of;
@@ -17,7 +17,7 @@ use mio::event::Event as Ready;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
 use os::{Socket, clock, log, random, write_some};
-use peers::Source;
+use peers::SourceAddresses;
 use protocol::link::CloseKind;
 use protocol::reply::write_command;
 use sentinel::{Action, Address, Cx, Event, LinkId, LinkPurpose, Machine, Reply};
@@ -68,7 +68,7 @@ impl Inbox {
     }
 }
 
-enum State {
+enum ConnectionState {
     Resolving,
     Connecting(TcpStream),
     /// The socket during its TLS handshake, its local address, and the address of the peer.
@@ -82,7 +82,7 @@ struct Link {
     /// The IP address that the host resolved to when the connection attempt started.
     ip: Option<IpAddr>,
     purpose: LinkPurpose,
-    state: State,
+    state: ConnectionState,
     /// A partially received reply.
     received: Vec<u8>,
     unsent: Vec<u8>,
@@ -96,26 +96,26 @@ pub fn run(sentinel: &Arc<Sentinel>) -> io::Result<()> {
     assert!(sentinel.inbox.waker.set(waker).is_ok(), "the thread starts once");
     let (links, lookups, unsent) = Default::default();
     let source = resolve_source(&sentinel.config.settings_shared().bind_source_addr);
-    let mut links = Links { sentinel, poll, inputs, links, lookups, source, unsent };
+    let mut links = LinkEventLoop { sentinel, poll, inputs, links, lookups, source, unsent };
     for action in sentinel.start() {
         links.perform(action);
     }
     links.serve()
 }
 
-struct Links<'s> {
+struct LinkEventLoop<'s> {
     sentinel: &'s Arc<Sentinel>,
     poll: Poll,
     inputs: Receiver<InboxMessage>,
     /// The links, keyed by the numeric value of their `LinkId`.
     links: HashMap<usize, Link>,
-    lookups: Lookups,
-    source: Source,
+    lookups: HostResolver,
+    source: SourceAddresses,
     /// The keys of the links that have queued commands to send.
     unsent: Vec<usize>,
 }
 
-impl Links<'_> {
+impl LinkEventLoop<'_> {
     fn serve(mut self) -> io::Result<()> {
         let mut events = Events::with_capacity(1024);
         let mut rng = fastrand::Rng::with_seed(random::seed());
@@ -181,7 +181,7 @@ impl Links<'_> {
             Action::Connect { link: id, address, purpose } => {
                 let key = id.number() as usize;
                 let host = address.host.clone();
-                let state = State::Resolving;
+                let state = ConnectionState::Resolving;
                 let (received, unsent) = (Vec::new(), Vec::new());
                 self.links.insert(key, Link { id, address, ip: None, purpose, state, received, unsent });
                 match host.parse() {
@@ -247,7 +247,7 @@ impl Links<'_> {
                 Ok(stream)
             });
         match connected {
-            Ok(stream) => link.state = State::Connecting(stream),
+            Ok(stream) => link.state = ConnectionState::Connecting(stream),
             Err(error) => self.lost(key, &error),
         }
     }
@@ -296,8 +296,8 @@ impl Link {
         tls: impl FnOnce() -> io::Result<Option<Arc<ClientConfig>>>,
         arrived: &mut Vec<Event>,
     ) -> io::Result<()> {
-        self.state = match std::mem::replace(&mut self.state, State::Resolving) {
-            State::Connecting(stream) if is_connected(&stream)? => {
+        self.state = match std::mem::replace(&mut self.state, ConnectionState::Resolving) {
+            ConnectionState::Connecting(stream) if is_connected(&stream)? => {
                 stream.set_nodelay(true)?;
                 let (local, peer) = (stream.local_addr()?, stream.peer_addr()?);
                 let socket = match tls()? {
@@ -306,7 +306,7 @@ impl Link {
                 };
                 self.handshake(socket, (local, peer), arrived)?
             }
-            State::Handshaking(socket, local, peer) => self.handshake(socket, (local, peer), arrived)?,
+            ConnectionState::Handshaking(socket, local, peer) => self.handshake(socket, (local, peer), arrived)?,
             state => state,
         };
         Ok(())
@@ -318,9 +318,9 @@ impl Link {
         mut socket: Socket,
         (local, peer): (SocketAddr, SocketAddr),
         arrived: &mut Vec<Event>,
-    ) -> io::Result<State> {
+    ) -> io::Result<ConnectionState> {
         if !socket.handshake()? {
-            return Ok(State::Handshaking(socket, local, peer));
+            return Ok(ConnectionState::Handshaking(socket, local, peer));
         }
         if self.purpose == LinkPurpose::Subscription {
             socket.reset_on_close()?;
@@ -328,12 +328,12 @@ impl Link {
         let local_ip = local.ip().to_canonical().to_string();
         let endpoints = os::link_endpoints(local, peer);
         arrived.push(Event::LinkUp { link: self.id, local_ip, endpoints });
-        Ok(State::Up(socket))
+        Ok(ConnectionState::Up(socket))
     }
 
     /// Reads the available replies and Pub/Sub messages, and appends them to `arrived` as events.
     fn receive(&mut self, event: &Ready, buffer: &mut [u8], arrived: &mut Vec<Event>) -> io::Result<()> {
-        let State::Up(socket) = &mut self.state else { return Ok(()) };
+        let ConnectionState::Up(socket) = &mut self.state else { return Ok(()) };
         loop {
             let received = match socket.receive(buffer) {
                 Ok(received) if received.bytes == 0 => return Err(ErrorKind::UnexpectedEof.into()),
@@ -378,7 +378,7 @@ impl Link {
 
     /// Writes as much of the queued commands as the socket accepts.
     fn send(&mut self) -> io::Result<()> {
-        let State::Up(socket) = &mut self.state else { return Ok(()) };
+        let ConnectionState::Up(socket) = &mut self.state else { return Ok(()) };
         let sent = write_some(socket, &self.unsent)?;
         self.unsent.drain(..sent);
         if self.unsent.is_empty() { socket.flush() } else { Ok(()) }
@@ -418,11 +418,11 @@ fn published(reply: Reply) -> Result<String, Reply> {
 }
 
 /// Resolves `bind-source-addr`, which may be a host name.
-fn resolve_source(host: &str) -> Source {
-    Source::resolve(host).unwrap_or_else(|error| {
+fn resolve_source(host: &str) -> SourceAddresses {
+    SourceAddresses::resolve(host).unwrap_or_else(|error| {
         log::warning(&format!(
             "bind-source-addr has no effect, because '{host}' cannot be resolved: {error}"
         ));
-        Source::default()
+        SourceAddresses::default()
     })
 }

@@ -18,14 +18,14 @@ const REFRESH_MS: i64 = 5000;
 const UNUSED_MS: i64 = 60_000;
 
 #[derive(Default)]
-pub(super) struct Lookups {
+pub(super) struct HostResolver {
     running: HashSet<String>,
     /// When the last lookup of each name ended.
     ended_ms: HashMap<String, i64>,
     refreshed_ms: i64,
 }
 
-impl Lookups {
+impl HostResolver {
     /// Starts resolving `name`, unless it is already being resolved, was looked up within `PAUSE_MS`, or too many
     /// lookups are running. Returns whether a lookup of `name` is in progress. The result arrives as
     /// [`InboxMessage::Resolved`].

@@ -18,14 +18,14 @@ mod scripts;
 
 pub use links::run;
 
-use ::sentinel::{Action, Address, Conf, Cx, Event, Hosts, LogLevel, Machine, Timing};
+use ::sentinel::{Action, Address, Conf, Cx, Event, HostCache, LogLevel, Machine, Timing};
 use acl::Acl;
 use config::{Config, Settings, bytes_of, replace_file, rewritten_file, strerror};
 use links::{Inbox, InboxMessage};
 use os::{Tls, clock, log, random};
 use parking_lot::{Condvar, Mutex};
-use scripts::Scripts;
-use session::Shared;
+use scripts::ScriptRunner;
+use session::SharedHandles;
 use std::fs::File;
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -58,8 +58,8 @@ struct SentinelState {
     machine: Machine,
     rng: fastrand::Rng,
     timing: Timing,
-    hosts: Hosts,
-    scripts: Scripts,
+    hosts: HostCache,
+    scripts: ScriptRunner,
     /// The last save failed.
     is_unsaved: bool,
     saved_ms: i64,
@@ -75,7 +75,7 @@ pub struct ConfigSaveError;
 impl Sentinel {
     /// Creates the state machine from `conf`, the parsed sentinel.conf.
     pub(crate) fn open(
-        shared: &Shared,
+        shared: &SharedHandles,
         conf: Conf,
         data: Arc<Dataset>,
         acl: Arc<Acl>,
@@ -84,7 +84,7 @@ impl Sentinel {
         let settings = shared.config.settings_shared();
         let file = shared.config.file.clone().expect("checked at startup");
         let timing = Timing::default();
-        let mut hosts = Hosts::default();
+        let mut hosts = HostCache::default();
         hosts.show_names(conf.options.announce_hostnames);
         let mut rng = fastrand::Rng::with_seed(random::seed());
         let mut out = Vec::new();
@@ -100,7 +100,7 @@ impl Sentinel {
             rng,
             timing,
             hosts,
-            scripts: Scripts::default(),
+            scripts: ScriptRunner::default(),
             is_unsaved: false,
             saved_ms: steady_ms,
         };

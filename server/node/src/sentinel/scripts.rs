@@ -18,7 +18,7 @@ const NOT_STARTED: ScriptExit = ScriptExit::Signal(99);
 
 /// The running and queued scripts.
 #[derive(Default)]
-pub(super) struct Scripts {
+pub(super) struct ScriptRunner {
     pub queue: ScriptQueue,
     processes: HashMap<ScriptId, Pid>,
 }
@@ -41,7 +41,7 @@ impl Sentinel {
     }
 
     pub(super) fn script_ended(self: &Arc<Self>, (script, exit): FinishedScript) {
-        let note_end = |scripts: &mut Scripts, timing: &Timing, out: &mut Vec<ScriptAction>| {
+        let note_end = |scripts: &mut ScriptRunner, timing: &Timing, out: &mut Vec<ScriptAction>| {
             scripts.processes.remove(&script);
             scripts.queue.ended(clock::steady_ms(), timing, script, exit, out);
         };
@@ -64,7 +64,7 @@ impl Sentinel {
     }
 
     /// Calls `f` with the script queue, and performs the actions that it produces.
-    fn with_scripts(self: &Arc<Self>, f: impl FnOnce(&mut Scripts, &Timing, &mut Vec<ScriptAction>)) {
+    fn with_scripts(self: &Arc<Self>, f: impl FnOnce(&mut ScriptRunner, &Timing, &mut Vec<ScriptAction>)) {
         let mut core = self.core.lock();
         let super::SentinelState { scripts, timing, .. } = &mut *core;
         let mut actions = Vec::new();

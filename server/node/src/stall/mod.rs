@@ -19,7 +19,7 @@ use os::work_memory::BUS;
 use os::{clock, log};
 use parking_lot::Mutex;
 use policy::{Policy, Sample};
-use session::{Gate, Shared, SubscriptionKind};
+use session::{Gate, SharedHandles, SubscriptionKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::thread::JoinHandle;
@@ -41,7 +41,7 @@ const MIN_TIMEOUT_MS: i64 = 1000;
 /// waiting for the timeout.
 const UNSENT_MAX_BYTES: u64 = 64 << 20;
 
-pub struct Stalls {
+pub struct StallDetector {
     data: Arc<Dataset>,
     config: Arc<Config>,
     gate: Arc<Gate>,
@@ -65,14 +65,14 @@ struct State {
     logger: Option<JoinHandle<()>>,
 }
 
-impl Stalls {
+impl StallDetector {
     pub fn new(
-        shared: &Shared,
+        shared: &SharedHandles,
         data: Arc<Dataset>,
         disk: Arc<Disk>,
         cluster: Option<Arc<Cluster>>,
-    ) -> Stalls {
-        Stalls {
+    ) -> StallDetector {
+        StallDetector {
             data,
             config: shared.config.clone(),
             gate: shared.gate.clone(),
@@ -148,7 +148,7 @@ impl Stalls {
         }
     }
 
-    /// Updates [`Stalls::service`], and returns the current stall.
+    /// Updates [`StallDetector::service`], and returns the current stall.
     #[inline(never)]
     pub fn check(&self) -> Option<Stall> {
         let mut state = self.state.lock();

@@ -10,12 +10,12 @@ use tracing::field::{Field, Visit};
 
 /// The fields of a `tracing` event. Integers are kept as numbers, and all other values are converted to strings.
 #[derive(Default)]
-pub(super) struct Fields {
+pub(super) struct EventFields {
     pub message: String,
     pub others: Vec<(&'static str, Value)>,
 }
 
-impl Visit for Fields {
+impl Visit for EventFields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         self.record_str(field, &format!("{value:?}"));
     }

@@ -1,7 +1,7 @@
 //! The Linux implementation of the server's memory, clock and socket operations.
 
 use crate::kernel_file::MEMORY_INFO;
-use crate::{Remap, ResidentMemory};
+use crate::{MremapFn, ResidentMemory};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::resource::UsageWho;
 use nix::unistd::{SysconfVar, sysconf};
@@ -23,7 +23,7 @@ pub const REPORTS_RESETS: bool = true;
 /// The `getrusage` argument that selects the calling thread.
 pub const THREAD_USAGE: Option<UsageWho> = Some(UsageWho::RUSAGE_THREAD);
 
-pub const REMAP: Option<Remap> = Some(Remap { call: libc::mremap, flags: libc::MREMAP_MAYMOVE });
+pub const REMAP: Option<MremapFn> = Some(MremapFn { call: libc::mremap, flags: libc::MREMAP_MAYMOVE });
 
 /// The argument of `madvise` that asks for huge pages.
 pub const HUGE_PAGE_ADVICE: Option<libc::c_int> = Some(libc::MADV_HUGEPAGE);

@@ -1,7 +1,7 @@
 //! The portable implementation of the server's memory, clock and socket operations. `linux/server.rs` documents the
 //! interface.
 
-use crate::{Remap, ResidentMemory};
+use crate::{MremapFn, ResidentMemory};
 use nix::sys::resource::UsageWho;
 use rustix::time::ClockId;
 use std::io;
@@ -17,7 +17,7 @@ pub const STEADY_CLOCK: ClockId = ClockId::Monotonic;
 pub const REPORTS_RESETS: bool = false;
 
 pub const THREAD_USAGE: Option<UsageWho> = None;
-pub const REMAP: Option<Remap> = None;
+pub const REMAP: Option<MremapFn> = None;
 pub const HUGE_PAGE_ADVICE: Option<libc::c_int> = None;
 
 /// Does nothing, because macOS has no transparent huge pages.

@@ -1,7 +1,7 @@
 //! The acceptor thread: accepts connections and distributes them to the IO threads.
 
 use super::admission::{TOO_MANY_CLIENTS, admit, lacks_descriptors};
-use super::handshakes::{ConnAddresses, Handshakes};
+use super::handshakes::{ConnAddresses, PendingHandshakes};
 use config::strerror;
 use mio::{Events, Poll, Registry, Token};
 use node::Server;
@@ -20,7 +20,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(10);
 
 /// Accepts connections until the process ends.
 pub fn accept_forever(server: &Arc<Server>, mut poll: Poll) -> io::Result<()> {
-    let mut acceptor = Acceptor { server, handshakes: Handshakes::default(), next_thread: 0 };
+    let mut acceptor = Acceptor { server, handshakes: PendingHandshakes::default(), next_thread: 0 };
     let mut events = Events::with_capacity(16);
     loop {
         let timeout = acceptor.handshakes.expire();
@@ -30,7 +30,7 @@ pub fn accept_forever(server: &Arc<Server>, mut poll: Poll) -> io::Result<()> {
             return Err(error);
         }
         for event in &events {
-            if Handshakes::is_about(event) {
+            if PendingHandshakes::is_about(event) {
                 acceptor.handshakes.handle(poll.registry(), event).unwrap_or_else(log_failure);
                 acceptor.finish_handshakes(poll.registry());
             } else {
@@ -42,7 +42,7 @@ pub fn accept_forever(server: &Arc<Server>, mut poll: Poll) -> io::Result<()> {
 
 struct Acceptor<'s> {
     server: &'s Arc<Server>,
-    handshakes: Handshakes,
+    handshakes: PendingHandshakes,
     /// The IO thread that gets the next connection, in round-robin order.
     next_thread: usize,
 }

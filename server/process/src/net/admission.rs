@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(super) const TOO_MANY_CLIENTS: ReplyError = ReplyError::fixed("ERR max number of clients reached");
 
 /// Permission to accept a new connection.
-pub(super) struct Admission {
+pub(super) struct ConnectionPermit {
     pub address_count: Option<AddressPermit>,
     /// Whether this is a reserved connection beyond `maxclients`, which only an administrator may keep.
     pub is_reserved: bool,
@@ -39,7 +39,7 @@ pub(super) fn admit(
     server: &Server,
     settings: &Settings,
     ip: Option<IpAddr>,
-) -> Result<Admission, ReplyError> {
+) -> Result<ConnectionPermit, ReplyError> {
     let count = server.stats.connected.load(Relaxed);
     let is_reserved = count >= settings.maxclients as i64;
     if count >= settings.connections_max() as i64 {
@@ -69,5 +69,5 @@ pub(super) fn admit(
             counted => counted,
         },
     };
-    Ok(Admission { address_count, is_reserved })
+    Ok(ConnectionPermit { address_count, is_reserved })
 }

@@ -44,7 +44,7 @@ const PAUSE_WINDOWS: u32 = 50;
 const MAX_DOUBLINGS: u32 = 4;
 
 /// The load of the active threads during one window.
-pub(super) struct Load {
+pub(super) struct LoadWindow {
     /// The fraction of the window that each thread spent working.
     pub threads: Vec<f64>,
     /// Commands per second.
@@ -55,7 +55,7 @@ pub(super) struct Load {
     pub exclusive_time: f64,
 }
 
-impl Load {
+impl LoadWindow {
     fn total(&self) -> f64 {
         self.threads.iter().sum()
     }
@@ -95,7 +95,7 @@ struct ScaleUpBackoff {
 
 impl Balancer {
     /// Returns the reassignments to perform after a window. At most `max` threads may be used.
-    pub(super) fn decide(&mut self, load: &Load, max: usize) -> Vec<ThreadReassignment> {
+    pub(super) fn decide(&mut self, load: &LoadWindow, max: usize) -> Vec<ThreadReassignment> {
         let in_use = load.threads.len();
         self.count_windows(load);
         self.judge_trial(load);
@@ -115,7 +115,7 @@ impl Balancer {
         if self.trial.is_some() { Vec::new() } else { self.relieve_busy_threads(load, max) }
     }
 
-    fn count_windows(&mut self, load: &Load) {
+    fn count_windows(&mut self, load: &LoadWindow) {
         let count =
             |windows: &mut u32, is_so: bool| *windows = if is_so { windows.saturating_add(1) } else { 0 };
         self.busy_windows.resize(load.threads.len(), 0);
@@ -133,7 +133,7 @@ impl Balancer {
         });
     }
 
-    fn judge_trial(&mut self, load: &Load) {
+    fn judge_trial(&mut self, load: &LoadWindow) {
         let Some(trial) = &mut self.trial else { return };
         trial.windows += 1;
         // Ignore the first window, because it began before the new threads were active.
@@ -160,7 +160,7 @@ impl Balancer {
     }
 
     /// Pairs each busy thread with a less busy or new thread that takes some of its connections.
-    fn relieve_busy_threads(&mut self, load: &Load, max: usize) -> Vec<ThreadReassignment> {
+    fn relieve_busy_threads(&mut self, load: &LoadWindow, max: usize) -> Vec<ThreadReassignment> {
         let parts = &load.threads;
         let in_use = parts.len();
         let mut least_busy: Vec<usize> = (0..in_use).collect();
@@ -197,14 +197,14 @@ impl Balancer {
 mod tests {
     use super::*;
 
-    fn load(threads: &[f64], rate: f64) -> Load {
-        Load { threads: threads.to_vec(), rate, exclusive_rate: 0.0, exclusive_time: 0.0 }
+    fn load(threads: &[f64], rate: f64) -> LoadWindow {
+        LoadWindow { threads: threads.to_vec(), rate, exclusive_rate: 0.0, exclusive_time: 0.0 }
     }
 
     /// Returns the first orders under a constant load and the number of windows until then, if they are at most 100.
     fn first_orders(
         balancer: &mut Balancer,
-        load: &Load,
+        load: &LoadWindow,
         max: usize,
     ) -> Option<(u32, Vec<ThreadReassignment>)> {
         (1..=100).map(|windows| (windows, balancer.decide(load, max))).find(|(_, orders)| !orders.is_empty())
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn exclusive_access_prevents_further_threads_and_halves_them_only_if_it_takes_much_time() {
         let scripts =
-            |threads, exclusive_time| Load { exclusive_rate: 1e3, exclusive_time, ..load(threads, 1e5) };
+            |threads, exclusive_time| LoadWindow { exclusive_rate: 1e3, exclusive_time, ..load(threads, 1e5) };
         assert_eq!(first_orders(&mut Balancer::default(), &scripts(&[1.0], 0.9), 8), None);
         assert_eq!(first_orders(&mut Balancer::default(), &scripts(&[1.0; 4], 0.2), 8), None);
         let orders = first_orders(&mut Balancer::default(), &scripts(&[1.0; 4], 2.0), 8);

@@ -7,7 +7,7 @@
 use super::guard::BatchGuard;
 use super::outbox::Phase;
 use super::worker::Worker;
-use commands::BusyServer;
+use commands::BusyScriptResponder;
 use node::Server;
 use os::clock;
 use replication::Replication;
@@ -65,7 +65,7 @@ impl Drop for BusyResponder<'_> {
     }
 }
 
-impl BusyServer for BusyResponder<'_> {
+impl BusyScriptResponder for BusyResponder<'_> {
     fn attend(&mut self, exclusive: Option<&mut dyn ExclusiveAccess>) {
         let server = self.server;
         let started = clock::monotonic();

@@ -52,7 +52,7 @@ type HandshakeStepResult = (Box<Handshake>, io::Result<bool>);
 
 /// The clients that have not finished their handshake.
 #[derive(Default)]
-pub(super) struct Handshakes {
+pub(super) struct PendingHandshakes {
     /// The handshakes that are waiting for their sockets, oldest first.
     waiting: BTreeMap<Token, Box<Handshake>>,
     pool: Option<HandshakePool<Box<Handshake>, HandshakeStepResult>>,
@@ -64,7 +64,7 @@ pub(super) struct Handshakes {
 /// The socket and addresses of a client that has completed its handshake.
 pub(super) type FinishedHandshake = (Socket, ConnAddresses);
 
-impl Handshakes {
+impl PendingHandshakes {
     /// Whether an event belongs to a handshake rather than a listening socket.
     pub(super) fn is_about(event: &Event) -> bool {
         (STEP_DONE.0..usize::MAX).contains(&event.token().0)

@@ -1,6 +1,6 @@
 //! Reads input from client sockets.
 
-use super::Closed;
+use super::ConnectionClosed;
 use super::guard::BatchGuard;
 use super::lookahead::Lookahead;
 use protocol::link::CloseKind;
@@ -9,7 +9,7 @@ use session::{Conn, SessionFlags};
 use stats::ThreadStats;
 use std::collections::BTreeSet;
 use std::io;
-use transport::Received;
+use transport::ReadOutcome;
 
 /// The maximum size of one read from a socket.
 const READ_BYTES: usize = 64 * 1024;
@@ -18,7 +18,7 @@ const MOST_WAITING_BYTES: usize = 1 << 20;
 
 /// A thread's read buffer and parser, and its connections with pending input.
 #[derive(Default)]
-pub(super) struct Input {
+pub(super) struct InputReader {
     pub buffer: Box<[u8]>,
     /// The thread's reusable parser, or `None` while it is in use.
     parser: Option<Box<Parser>>,
@@ -34,7 +34,7 @@ pub(super) struct Parser {
     pub ahead: Lookahead,
 }
 
-impl Input {
+impl InputReader {
     /// Returns the read buffer, allocating it on first use.
     #[inline]
     pub(super) fn room(&mut self) -> &mut [u8] {
@@ -52,10 +52,10 @@ impl Input {
         conn: &mut Conn,
         stats: &ThreadStats,
         guard: &BatchGuard<'_>,
-    ) -> Result<usize, Closed> {
+    ) -> Result<usize, ConnectionClosed> {
         let large = conn.receive_large();
         let is_in_place = large.is_some();
-        let Received { bytes, more } = match large.unwrap_or_else(|| conn.receive(self.room())) {
+        let ReadOutcome { bytes, more } = match large.unwrap_or_else(|| conn.receive(self.room())) {
             Ok(received) if received.bytes > 0 => received,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(0),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {
@@ -68,7 +68,7 @@ impl Input {
                 } else {
                     CloseKind::Broken
                 }));
-                return Err(Closed);
+                return Err(ConnectionClosed);
             }
         };
         // Schedule another read: events are edge-triggered, so no event will report the remaining data or EOF.

@@ -6,13 +6,13 @@ use super::outbox::Phase;
 use super::reassign::ReassignmentPlan;
 use super::waits::{self, WaitCheck, WaitingClients};
 use super::worker::Worker;
-use super::{Closed, busy_server, input, limits};
+use super::{ConnectionClosed, busy_server, input, limits};
 use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
 use node::Server;
 use os::clock;
 use protocol::link::CloseKind;
-use session::{Conn, Mail, Mailbox, SessionFlags, Ticket, Wait};
+use session::{Conn, Mail, Mailbox, SessionFlags, CommitTicket, WaitCondition};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -38,7 +38,7 @@ pub(super) struct PostedReply<'a> {
     pub bytes: &'a [u8],
     /// The write log offset just after the client's command, if that command wrote anything.
     pub write_offset: Option<u64>,
-    pub ticket: Ticket,
+    pub ticket: CommitTicket,
 }
 
 impl IoThread {
@@ -198,7 +198,7 @@ impl IoThread {
                 conn.note_peer_closed(None);
             }
             if guard.limits_user_of(conn) && !worker.meter.may_serve(conn) {
-                return if limits::is_abandoned(conn, guard.batch.real_ms) { Err(Closed) } else { Ok(()) };
+                return if limits::is_abandoned(conn, guard.batch.real_ms) { Err(ConnectionClosed) } else { Ok(()) };
             }
             if ready.writable && !conn.is_sent() {
                 worker.flush(guard, conn)?;
@@ -266,7 +266,7 @@ impl IoThread {
         self.waits.delayed.begin_round();
         while let Some(client) = self.waits.delayed.pop() {
             if let Some(conn) = guard.state().get_mut(client)
-                && matches!(conn.wait(), Some(Wait::Delayed))
+                && matches!(conn.wait(), Some(WaitCondition::Delayed))
             {
                 conn.note_use(batch_ms);
                 let token = conn.token();
@@ -308,17 +308,17 @@ impl IoThread {
             ),
         }
         drop(waiting);
-        if matches!(wait, Wait::Keys) {
+        if matches!(wait, WaitCondition::Keys) {
             session.count_command();
         }
         if let Some(waiter) = waiter {
             worker.executor.record_unblocked(&guard.batch, &waiter, replies.bytes.len());
         }
-        replies.show_keys = matches!(wait, Wait::Keys | Wait::HandedOver | Wait::Search | Wait::Indexing);
+        replies.show_keys = matches!(wait, WaitCondition::Keys | WaitCondition::HandedOver | WaitCondition::Search | WaitCondition::Indexing);
         if wait.is_inside_command() {
             session.end_command(&mut replies.bytes, 0);
         }
-        if matches!(wait, Wait::HandedOver) {
+        if matches!(wait, WaitCondition::HandedOver) {
             // Another thread had taken over this client, and is done. Close the connection to tell the client that the
             // session has ended.
             session.close_after_reply();
@@ -340,7 +340,7 @@ impl IoThread {
         &mut self,
         guard: &mut BatchGuard<'_>,
         token: usize,
-        work: impl FnOnce(&mut Worker, &mut BatchGuard<'_>, &mut Conn) -> Result<(), Closed>,
+        work: impl FnOnce(&mut Worker, &mut BatchGuard<'_>, &mut Conn) -> Result<(), ConnectionClosed>,
     ) {
         let Some(mut conn) = guard.state().take(token) else { return };
         self.worker.meter.work_for(conn.session());
@@ -353,7 +353,7 @@ impl IoThread {
         &mut self,
         guard: &mut BatchGuard<'_>,
         mut conn: Box<Conn>,
-        result: Result<(), Closed>,
+        result: Result<(), ConnectionClosed>,
     ) {
         if guard.cell.is_none() {
             busy_server::serve_until_script_ends(&mut self.worker, guard, &mut conn, result.is_ok());
@@ -416,7 +416,7 @@ impl IoThread {
         let _ = self.poll.registry().deregister(conn.source());
         guard.state().release(conn);
         server.data.forget_waiter(conn.session_mut());
-        if self.waits.end(&server.stats, conn).is_some_and(|waiting| matches!(waiting.wait, Wait::HandedOver))
+        if self.waits.end(&server.stats, conn).is_some_and(|waiting| matches!(waiting.wait, WaitCondition::HandedOver))
         {
             // The thread that took over this client holds a duplicate of the socket. Shut the socket down to stop that
             // thread too.

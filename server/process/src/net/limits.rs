@@ -1,10 +1,10 @@
 //! Per-connection limits on buffer sizes and idle time.
 
-use super::Closed;
+use super::ConnectionClosed;
 use commands::{Batch, note_disconnection};
 use config::{BufferLimit, Settings};
 use os::{clock, log};
-use session::{ClientType, ClientView, Conn, SMALL_REPLIES_BYTES, SessionFlags, Wait};
+use session::{ClientType, ClientView, Conn, SMALL_REPLIES_BYTES, SessionFlags, WaitCondition};
 use stats::ThreadStats;
 
 /// The buffers of a connection are shrunk after this idle time.
@@ -36,14 +36,14 @@ pub(super) fn is_over_hard_limit(batch: &Batch, conn: &Conn, bytes: usize) -> bo
 
 /// Logs and counts the disconnection of a client that exceeded its output buffer limit.
 #[cold]
-pub(super) fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
+pub(super) fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> ConnectionClosed {
     note_disconnection(stats, &ClientView::of(conn), batch.real_ms);
-    Closed
+    ConnectionClosed
 }
 
 /// Logs and counts the disconnection of a client that exceeded the query buffer limit.
 #[cold]
-pub(super) fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
+pub(super) fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> ConnectionClosed {
     const SHOWN_BYTES: usize = 64;
     stats.query_limit_disconnections.add(1);
     let first = &conn.input()[..conn.input().len().min(SHOWN_BYTES)];
@@ -52,7 +52,7 @@ pub(super) fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -
         log::client_line(&ClientView::of(conn).line(batch.real_ms)),
         log::user_data(&first.escape_ascii().to_string())
     ));
-    Closed
+    ConnectionClosed
 }
 
 /// Whether a client's query buffer exceeds its limit.
@@ -78,7 +78,7 @@ pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
 /// Whether a half-closed connection has waited too long for its last replies. Most such clients have timed out and will
 /// reconnect, so keeping their old connections while a disk hangs would exhaust `maxclients`.
 fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
-    if conn.peer_closed() && matches!(conn.wait(), Some(Wait::Delayed | Wait::Search | Wait::Backlog)) {
+    if conn.peer_closed() && matches!(conn.wait(), Some(WaitCondition::Delayed | WaitCondition::Search | WaitCondition::Backlog)) {
         return is_full || is_abandoned(conn, now_ms);
     }
     conn.peer_closed()
@@ -94,9 +94,9 @@ pub(super) fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
     let idle_ms = now_ms - conn.session().last_used_ms();
     conn.peer_closed()
         && match conn.wait() {
-            Some(Wait::Indexing | Wait::Compression) => false,
-            Some(Wait::Search | Wait::Backlog) => idle_ms > SEARCH_LINGER_MS,
-            Some(Wait::Delayed) => conn.session().metered_usage().is_some_and(|usage| {
+            Some(WaitCondition::Indexing | WaitCondition::Compression) => false,
+            Some(WaitCondition::Search | WaitCondition::Backlog) => idle_ms > SEARCH_LINGER_MS,
+            Some(WaitCondition::Delayed) => conn.session().metered_usage().is_some_and(|usage| {
                 usage.is_at_connection_limit()
                     || idle_ms + usage.wait_ms(clock::steady_ms()).unwrap_or(0) > LINGER_MS
             }),

@@ -6,10 +6,10 @@
 use super::guard::BatchGuard;
 use super::io_thread::PostedReply;
 use super::reassign::ReassignmentPlan;
-use super::{Closed, IoThread, limits, uncommitted};
+use super::{ConnectionClosed, IoThread, limits, uncommitted};
 use node::ServiceLevel;
 use os::Shrink;
-use session::{Conn, Mail, Output, Receipts, Session, SessionFlags, Ticket};
+use session::{Conn, Mail, OutputBuffer, Receipts, Session, SessionFlags, CommitTicket};
 use std::sync::atomic::Ordering::Relaxed;
 use store::shard_channel_gone;
 
@@ -125,7 +125,7 @@ impl IoThread {
             Mail::KeyReady { db, key } => self.worker.executor.serve_key(&guard.batch, db, key),
             Mail::Kill { client } => {
                 if let Some(token) = guard.state().token_of(client) {
-                    self.work_on(guard, token, |_, _, _| Err(Closed));
+                    self.work_on(guard, token, |_, _, _| Err(ConnectionClosed));
                 }
             }
             Mail::LogMoved => {
@@ -150,7 +150,7 @@ impl IoThread {
     /// Keeps an invalidation's receipts until the message is flushed. If the message must wait for replicas to
     /// acknowledge a write (`ticket`), the outbox keeps them. Otherwise they go into `now`, which the caller drops
     /// after draining the mailbox.
-    fn keep_receipts(&mut self, ticket: Ticket, receipts: Receipts, now: &mut Vec<Receipts>) {
+    fn keep_receipts(&mut self, ticket: CommitTicket, receipts: Receipts, now: &mut Vec<Receipts>) {
         if ticket.is_none() {
             now.push(receipts)
         } else {
@@ -180,7 +180,7 @@ impl IoThread {
         client: u64,
         append: impl FnOnce(&mut Session, &mut Vec<u8>),
     ) {
-        self.push_to_output(guard, client, Ticket::default(), |session, output| {
+        self.push_to_output(guard, client, CommitTicket::default(), |session, output| {
             append(session, output.for_appending())
         });
     }
@@ -191,8 +191,8 @@ impl IoThread {
         &mut self,
         guard: &mut BatchGuard<'_>,
         client: u64,
-        ticket: Ticket,
-        append: impl FnOnce(&mut Session, &mut Output),
+        ticket: CommitTicket,
+        append: impl FnOnce(&mut Session, &mut OutputBuffer),
     ) {
         let Some(token) = guard.state().token_of(client) else { return };
         let Some(mut conn) = guard.state().take(token) else { return };
@@ -254,7 +254,7 @@ impl IoThread {
                     if conn.peer_closed() {
                         conn.close_asap();
                     }
-                    return Err(Closed);
+                    return Err(ConnectionClosed);
                 }
                 worker.outbox.commits.release(server.data.commits(), conn, &mut Vec::new());
                 if is_down && !conn.uncommitted().is_empty() {

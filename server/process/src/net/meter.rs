@@ -16,7 +16,7 @@ use command_table::{Command, Flags, Group, table};
 use os::clock;
 use protocol::Argv;
 use protocol::request::{Limits, ParseStep, RequestParser};
-use session::{ClientMode, Conn, Session, SessionFlags, Wait};
+use session::{ClientMode, Conn, Session, SessionFlags, WaitCondition};
 use stats::ThreadStats;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -128,7 +128,7 @@ impl UsageMeter {
     /// Whether a rate-limited client is delayed. Starts a delay if its user has exhausted a budget.
     pub(super) fn is_delayed(&mut self, conn: &mut Conn) -> bool {
         match conn.waiting() {
-            Some(waiting) => matches!(waiting.wait, Wait::Delayed),
+            Some(waiting) => matches!(waiting.wait, WaitCondition::Delayed),
             None => self.is_check_due() && self.delay_if_over_rate(conn),
         }
     }

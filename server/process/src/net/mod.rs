@@ -39,4 +39,4 @@ use io_thread::IoThread;
 pub use pool::IoPool;
 
 /// An error indicating that the connection must be closed.
-struct Closed;
+struct ConnectionClosed;

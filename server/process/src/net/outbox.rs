@@ -14,18 +14,18 @@
 //! With synchronous replication, a write is *committed* once the in-sync replicas have acknowledged it. A *ticket* is
 //! the write log offset that must be committed before some output may be sent.
 
-use super::Closed;
+use super::ConnectionClosed;
 use super::guard::BatchGuard;
 use super::limits::{close_for_output, is_over_hard_limit, is_over_limit};
 use super::meter::UsageMeter;
-use super::uncommitted::CommitWaits;
+use super::uncommitted::CommitWaiters;
 use commands::{Replies, ServerConditions};
 use config::AppendFsync;
 use keyspace::types::counted;
 use os::clock;
 use os::work_memory::{MemoryCharge, QUEUED};
 use session::{
-    Conn, Output, REPLIES_BYTES, SMALL_REPLIES_BYTES, Session, SessionFlags, SharedString, Ticket, Wait,
+    Conn, OutputBuffer, REPLIES_BYTES, SMALL_REPLIES_BYTES, Session, SessionFlags, SharedString, CommitTicket, WaitCondition,
     has_memory_limit,
 };
 use stats::ThreadStats;
@@ -33,7 +33,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::mem;
 use std::sync::Arc;
-use store::Commits;
+use store::CommitTracker;
 use write_log::ReplyGate;
 
 /// Replies are sent in the middle of a pipeline if they exceed this size.
@@ -67,12 +67,12 @@ enum SendAllowance {
     UpTo(usize),
     /// Chunks of this size, for as long as the user stays within its rate limits.
     Metered(usize),
-    Nothing(HoldUntil),
+    Nothing(SendCondition),
 }
 
 /// The event that output waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum HoldUntil {
+enum SendCondition {
     /// The AOF contains the write log up to the offset [`Conn::held_until`].
     OnDisk,
     /// The first ticket in [`Conn::uncommitted`] is committed.
@@ -95,12 +95,12 @@ pub(super) struct Outbox {
     /// The number of new reply bytes already moved to the connection: everything through the last large string.
     string_bytes: usize,
     pub phase: Phase,
-    /// Tokens of connections that wait for [`HoldUntil::EndOfBatch`].
+    /// Tokens of connections that wait for [`SendCondition::EndOfBatch`].
     deferred: Vec<usize>,
-    /// Tokens of connections waiting for [`HoldUntil::NextBatch`]. Their sockets are still writable, so no event will
+    /// Tokens of connections waiting for [`SendCondition::NextBatch`]. Their sockets are still writable, so no event will
     /// trigger the next write.
     unwritten: BTreeSet<usize>,
-    /// Tokens of connections waiting for [`HoldUntil::OnDisk`]. `held_from` and `held_until` are the lowest and highest
+    /// Tokens of connections waiting for [`SendCondition::OnDisk`]. `held_from` and `held_until` are the lowest and highest
     /// log offsets that they are waiting for.
     held: Vec<usize>,
     held_from: u64,
@@ -111,7 +111,7 @@ pub(super) struct Outbox {
     /// Set if output is waiting for invalidation messages to be sent. Those messages may be in this thread's own
     /// mailbox.
     awaits_mail: bool,
-    pub commits: CommitWaits,
+    pub commits: CommitWaiters,
     stats: Arc<ThreadStats>,
 }
 
@@ -129,7 +129,7 @@ impl Outbox {
             held_until: 0,
             awaits_log: false,
             awaits_mail: false,
-            commits: CommitWaits::default(),
+            commits: CommitWaiters::default(),
             stats,
         }
     }
@@ -158,8 +158,8 @@ impl Outbox {
         &mut self,
         guard: &BatchGuard<'_>,
         conn: &mut Conn,
-        ticket: Ticket,
-        append: impl FnOnce(&mut Session, &mut Output),
+        ticket: CommitTicket,
+        append: impl FnOnce(&mut Session, &mut OutputBuffer),
     ) {
         let was_empty = conn.output().is_empty();
         let old_bytes = conn.output().len();
@@ -186,7 +186,7 @@ impl Outbox {
         guard: &BatchGuard<'_>,
         meter: &mut UsageMeter,
         conn: &mut Conn,
-    ) -> Result<(), Closed> {
+    ) -> Result<(), ConnectionClosed> {
         if conn.session().is(SessionFlags::CHANGED_CLUSTER)
             && let Some(cluster) = &guard.server.cluster
         {
@@ -230,7 +230,7 @@ impl Outbox {
         guard: &BatchGuard<'_>,
         meter: &mut UsageMeter,
         conn: &mut Conn,
-    ) -> Result<(), Closed> {
+    ) -> Result<(), ConnectionClosed> {
         let bytes = conn.output().len() + self.replies.bytes.len();
         if bytes > SMALL_REPLIES_BYTES && is_over_hard_limit(&guard.batch, conn, bytes) {
             self.replies.bytes = Vec::with_capacity(REPLIES_BYTES);
@@ -242,7 +242,7 @@ impl Outbox {
         let allowance = self.allowance(guard, meter, conn);
         if let SendAllowance::Nothing(until) = allowance {
             self.keep(conn, until);
-            if until == HoldUntil::EndOfBatch {
+            if until == SendCondition::EndOfBatch {
                 return Ok(());
             }
         } else {
@@ -257,7 +257,7 @@ impl Outbox {
             // After a partial write, the connection stays open until the rest is sent.
             if is_closing && conn.is_sent() {
                 conn.end_output();
-                return Err(Closed);
+                return Err(ConnectionClosed);
             }
         }
         if conn.output().is_empty() {
@@ -272,10 +272,10 @@ impl Outbox {
     #[inline]
     fn allowance(&self, guard: &BatchGuard<'_>, meter: &mut UsageMeter, conn: &mut Conn) -> SendAllowance {
         if conn.held_until() > 0 && awaits_disk(guard, conn) {
-            return SendAllowance::Nothing(HoldUntil::OnDisk);
+            return SendAllowance::Nothing(SendCondition::OnDisk);
         }
         if conn.uncommitted().free_bytes() == 0 {
-            return SendAllowance::Nothing(HoldUntil::Committed);
+            return SendAllowance::Nothing(SendCondition::Committed);
         }
         let new_bytes = self.replies.bytes.len();
         let is_closing = conn.session().is(SessionFlags::CLOSE_AFTER_REPLY);
@@ -283,10 +283,10 @@ impl Outbox {
         if guard.server.replication.holds_replies(conn.session().last_write_offset()) {
             match self.phase {
                 Phase::Serving | Phase::Collecting if !is_closing && new_bytes <= SMALL_REPLIES_BYTES => {
-                    return SendAllowance::Nothing(HoldUntil::EndOfBatch);
+                    return SendAllowance::Nothing(SendCondition::EndOfBatch);
                 }
                 Phase::BesideScript if new_bytes == 0 => {
-                    return SendAllowance::Nothing(HoldUntil::EndOfBatch);
+                    return SendAllowance::Nothing(SendCondition::EndOfBatch);
                 }
                 // Reply without feeding the replicas first: SCRIPT KILL replies and BUSY errors cannot wait for the
                 // script to end.
@@ -295,16 +295,16 @@ impl Outbox {
             }
         }
         if self.phase != Phase::Closing && guard.holds_for_receipt(conn) {
-            return SendAllowance::Nothing(HoldUntil::Confirmed);
+            return SendAllowance::Nothing(SendCondition::Confirmed);
         }
         match self.phase {
             Phase::Collecting if !is_closing && (1..=COLLECTED_BYTES).contains(&new_bytes) => {
-                SendAllowance::Nothing(HoldUntil::EndOfBatch)
+                SendAllowance::Nothing(SendCondition::EndOfBatch)
             }
             Phase::Closing | Phase::BesideScript => SendAllowance::UpTo(usize::MAX),
             _ if conn.session().is(SessionFlags::LIMITED) => limited_allowance(meter, conn, new_bytes),
             _ if !self.unwritten.is_empty() && self.unwritten.contains(&conn.token()) => {
-                SendAllowance::Nothing(HoldUntil::NextBatch)
+                SendAllowance::Nothing(SendCondition::NextBatch)
             }
             // If the client has a memory limit, send as much as its socket accepts: holding output back could push it
             // over the limit.
@@ -315,22 +315,22 @@ impl Outbox {
 
     /// Moves the new replies to the connection's output buffer, to be flushed when `until` occurs.
     #[inline]
-    fn keep(&mut self, conn: &mut Conn, until: HoldUntil) {
+    fn keep(&mut self, conn: &mut Conn, until: SendCondition) {
         conn.output_mut().append(&mut self.replies.bytes);
         match until {
-            HoldUntil::EndOfBatch => self.deferred.push(conn.token()),
-            HoldUntil::OnDisk
+            SendCondition::EndOfBatch => self.deferred.push(conn.token()),
+            SendCondition::OnDisk
                 if !conn.output().is_empty() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) =>
             {
                 self.held.push(conn.token());
                 self.held_from = self.held_from.min(conn.held_until());
                 self.held_until = self.held_until.max(conn.held_until());
             }
-            HoldUntil::OnDisk
-            | HoldUntil::Committed
-            | HoldUntil::Confirmed
-            | HoldUntil::NextBatch
-            | HoldUntil::EndOfDelay => {}
+            SendCondition::OnDisk
+            | SendCondition::Committed
+            | SendCondition::Confirmed
+            | SendCondition::NextBatch
+            | SendCondition::EndOfDelay => {}
         }
     }
 
@@ -370,15 +370,15 @@ impl Outbox {
     /// Handles a failed write, normally by closing the connection. If the client is in the middle of a pipeline,
     /// discards its replies instead, so that the commands already received still run, as in Redis.
     #[cold]
-    fn handle_write_error(&mut self, conn: &mut Conn) -> Result<(), Closed> {
+    fn handle_write_error(&mut self, conn: &mut Conn) -> Result<(), ConnectionClosed> {
         let wait = conn.wait();
         if !conn.is_interrupted()
             && !matches!(
                 wait,
-                Some(Wait::Delayed | Wait::Indexing | Wait::Search | Wait::Backlog | Wait::Compression)
+                Some(WaitCondition::Delayed | WaitCondition::Indexing | WaitCondition::Search | WaitCondition::Backlog | WaitCondition::Compression)
             )
         {
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         conn.abandon_output();
         self.replies.bytes.clear();
@@ -475,7 +475,7 @@ impl Outbox {
     }
 
     /// Stops tracking all waiting connections. Used when another outbox has become responsible for them.
-    pub(super) fn forget_all(&mut self, commits: &Commits) {
+    pub(super) fn forget_all(&mut self, commits: &CommitTracker) {
         self.commits.forget_all(commits);
         self.deferred.clear();
         self.take_held();
@@ -505,7 +505,7 @@ fn limited_allowance(meter: &mut UsageMeter, conn: &mut Conn, new_bytes: usize) 
         return SendAllowance::UpTo(usize::MAX);
     }
     if new_bytes == 0 && conn.session().is_any(GETS_MESSAGES) && meter.is_delayed(conn) {
-        return SendAllowance::Nothing(HoldUntil::EndOfDelay);
+        return SendAllowance::Nothing(SendCondition::EndOfDelay);
     }
     SendAllowance::Metered(conn.session().membership().map_or(usize::MAX, |own| own.usage.bytes_per_check()))
 }

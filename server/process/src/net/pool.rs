@@ -4,8 +4,8 @@
 //! connections.
 
 use super::IoThread;
-use super::balance::{Balancer, Load, ThreadReassignment, WINDOW};
-use config::{IoThreads, strerror};
+use super::balance::{Balancer, LoadWindow, ThreadReassignment, WINDOW};
+use config::{IoThreadsSetting, strerror};
 use node::Server;
 use os::{clock, log};
 use session::{Mail, Reassignment};
@@ -33,14 +33,14 @@ pub struct IoPool {
 struct IoThreadHandle {
     stats: Arc<ThreadStats>,
     /// The thread's counters at the start of the current measurement window.
-    before: Counters,
+    before: LoadCounters,
     /// Busy time carried over to later windows. A batch's whole duration is recorded when the batch ends, and may not
     /// fit in one window.
     carried_seconds: f64,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Counters {
+struct LoadCounters {
     busy_nanos: u64,
     commands: u64,
     exclusive: u64,
@@ -75,13 +75,13 @@ impl IoPool {
             })?;
             self.server.mailboxes.open(index, mailbox);
             self.server.client_memory.add_thread(index);
-            self.threads.push(IoThreadHandle { stats, before: Counters::default(), carried_seconds: 0.0 });
+            self.threads.push(IoThreadHandle { stats, before: LoadCounters::default(), carried_seconds: 0.0 });
         }
         Ok(())
     }
 
     /// Rebalances connections if the setting or the load has changed. Must be called regularly.
-    pub fn adjust(&mut self, setting: IoThreads) {
+    pub fn adjust(&mut self, setting: IoThreadsSetting) {
         let orders = if !setting.is_auto {
             self.orders_for(setting.max)
         } else if self.window_began.elapsed() >= WINDOW && !self.has_long_batch() {
@@ -127,12 +127,12 @@ impl IoPool {
     }
 
     /// Returns the load since the last call.
-    fn end_window(&mut self) -> Load {
+    fn end_window(&mut self) -> LoadWindow {
         let now = clock::monotonic();
         let seconds = (now - std::mem::replace(&mut self.window_began, now)).as_secs_f64();
-        let mut load = Load { threads: Vec::new(), rate: 0.0, exclusive_rate: 0.0, exclusive_time: 0.0 };
+        let mut load = LoadWindow { threads: Vec::new(), rate: 0.0, exclusive_rate: 0.0, exclusive_time: 0.0 };
         for IoThreadHandle { stats, before, carried_seconds } in &mut self.threads {
-            let after = Counters {
+            let after = LoadCounters {
                 busy_nanos: stats.busy_nanos.get(),
                 commands: stats.processed.get(),
                 exclusive: stats.exclusive_needs.get(),

@@ -127,7 +127,7 @@ impl IoThread {
         let token = conn.token();
         match self.watch_socket(conn) {
             Ok(()) => self.revisit(guard, token),
-            Err(_) => self.work_on(guard, token, |_, _, _| Err(super::Closed)),
+            Err(_) => self.work_on(guard, token, |_, _, _| Err(super::ConnectionClosed)),
         }
     }
 

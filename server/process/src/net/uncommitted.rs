@@ -4,29 +4,29 @@
 //! be committed before some output may be sent. An invalidation message's *receipts* are dropped to confirm that the
 //! message was sent.
 
-use session::{Conn, Receipts, Ticket};
+use session::{Conn, Receipts, CommitTicket};
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
-use store::{CommitStatus, Commits};
+use store::{CommitStatus, CommitTracker};
 
 #[derive(Default)]
-pub(super) struct CommitWaits {
+pub(super) struct CommitWaiters {
     tokens: BTreeSet<usize>,
-    /// The value of `Commits::version` at the last check.
+    /// The value of `CommitTracker::version` at the last check.
     version: u64,
     /// The receipts of invalidation messages that are waiting for a commit.
-    receipts: VecDeque<(Ticket, Receipts)>,
+    receipts: VecDeque<(CommitTicket, Receipts)>,
     /// Output was held in this batch, so the replicas must be asked for acknowledgments.
     needs_acks: bool,
     /// Whether any output or receipt is held, or has been held since the last call to `count`.
     is_in_use: bool,
-    /// This thread's contribution to [`Commits::waiting_clients`].
+    /// This thread's contribution to [`CommitTracker::waiting_clients`].
     counted: usize,
 }
 
-impl CommitWaits {
+impl CommitWaiters {
     /// Holds a connection's output beyond the first `free_bytes` until `ticket` is committed.
-    pub(super) fn hold(&mut self, conn: &mut Conn, free_bytes: usize, ticket: Ticket) {
+    pub(super) fn hold(&mut self, conn: &mut Conn, free_bytes: usize, ticket: CommitTicket) {
         conn.hold_for_commit(free_bytes, ticket);
         self.tokens.insert(conn.token());
         (self.needs_acks, self.is_in_use) = (true, true);
@@ -41,14 +41,14 @@ impl CommitWaits {
     }
 
     /// Keeps a message's receipts until `ticket` is no longer pending.
-    pub(super) fn keep_receipts(&mut self, ticket: Ticket, receipts: Receipts) {
+    pub(super) fn keep_receipts(&mut self, ticket: CommitTicket, receipts: Receipts) {
         self.receipts.push_back((ticket, receipts));
         (self.needs_acks, self.is_in_use) = (true, true);
     }
 
     /// Releases output whose writes are committed. `replies` holds the newest output, not yet moved to the connection.
     #[inline(never)]
-    pub(super) fn release(&mut self, commits: &Commits, conn: &mut Conn, replies: &mut Vec<u8>) {
+    pub(super) fn release(&mut self, commits: &CommitTracker, conn: &mut Conn, replies: &mut Vec<u8>) {
         while let Some(ticket) = conn.uncommitted().first() {
             match commits.commit_status(ticket) {
                 CommitStatus::Committed => conn.note_commit(),
@@ -76,8 +76,8 @@ impl CommitWaits {
     }
 
     /// Returns the connections whose wait may be over, and the receipts of their messages. The caller must flush the
-    /// connections, drop the receipts afterwards, and call [`CommitWaits::count`].
-    pub(super) fn take_due(&mut self, commits: &Commits) -> (BTreeSet<usize>, Vec<Receipts>) {
+    /// connections, drop the receipts afterwards, and call [`CommitWaiters::count`].
+    pub(super) fn take_due(&mut self, commits: &CommitTracker) -> (BTreeSet<usize>, Vec<Receipts>) {
         let version = commits.version();
         if mem::replace(&mut self.version, version) == version {
             return Default::default();
@@ -91,7 +91,7 @@ impl CommitWaits {
     }
 
     /// Updates this thread's contribution to the server-wide count of clients waiting for a commit.
-    pub(super) fn count(&mut self, commits: &Commits) {
+    pub(super) fn count(&mut self, commits: &CommitTracker) {
         self.is_in_use = !self.tokens.is_empty() || !self.receipts.is_empty();
         let before = mem::replace(&mut self.counted, self.tokens.len());
         if before != self.counted {
@@ -100,7 +100,7 @@ impl CommitWaits {
     }
 
     /// Stops tracking all connections. Used when another thread or worker has become responsible for them.
-    pub(super) fn forget_all(&mut self, commits: &Commits) {
+    pub(super) fn forget_all(&mut self, commits: &CommitTracker) {
         self.tokens.clear();
         self.receipts.clear();
         self.count(commits);
@@ -109,7 +109,7 @@ impl CommitWaits {
 
 /// Replaces the held output with a single error, and closes the connection.
 #[cold]
-pub(super) fn give_up(commits: &Commits, conn: &mut Conn) {
+pub(super) fn give_up(commits: &CommitTracker, conn: &mut Conn) {
     conn.give_up_commits();
     commits.count_error();
 }

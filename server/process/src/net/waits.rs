@@ -13,7 +13,7 @@ use node::{Server, ServiceLevel};
 use os::{Shrink, clock};
 use protocol::{Reply, Resp};
 use replication::{Replication, no_aof, reply_on_disks};
-use session::{Conn, PauseScope, Wait, WaitState};
+use session::{Conn, PauseScope, WaitCondition, WaitState};
 use stats::{Stats, ThreadStats};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,7 +27,7 @@ const TICK_MS: u64 = 100;
 pub(super) struct WaitingClients {
     /// Tokens of paused connections, in arrival order. They are not checked individually until the pause ends.
     paused: VecDeque<usize>,
-    /// Tokens of the other connections whose wait is [polled](Wait::is_polled), in the order of arrival.
+    /// Tokens of the other connections whose wait is [polled](WaitCondition::is_polled), in the order of arrival.
     polled: VecDeque<usize>,
     /// Pending timeouts, as `(deadline in steady clock milliseconds, client ID)` pairs.
     deadlines: BTreeSet<(i64, u64)>,
@@ -53,9 +53,9 @@ impl WaitingClients {
         }
     }
 
-    fn add(&mut self, stats: &Stats, conn: &Conn, wait: Wait, deadline_ms: Option<i64>) {
+    fn add(&mut self, stats: &Stats, conn: &Conn, wait: WaitCondition, deadline_ms: Option<i64>) {
         self.deadlines.extend(deadline_ms.map(|deadline_ms| (deadline_ms, conn.session().id())));
-        if let (Wait::Delayed, Some(membership)) = (wait, conn.session().membership()) {
+        if let (WaitCondition::Delayed, Some(membership)) = (wait, conn.session().membership()) {
             self.delayed.add(&membership.usage, conn.session().id());
         }
         // Update the statistics only for polled waits. Clients blocked on keys are counted by the thread that serves
@@ -68,8 +68,8 @@ impl WaitingClients {
         }
     }
 
-    fn tokens_for(&mut self, wait: Wait) -> &mut VecDeque<usize> {
-        if matches!(wait, Wait::Unpaused) { &mut self.paused } else { &mut self.polled }
+    fn tokens_for(&mut self, wait: WaitCondition) -> &mut VecDeque<usize> {
+        if matches!(wait, WaitCondition::Unpaused) { &mut self.paused } else { &mut self.polled }
     }
 
     /// Ends a client's wait and returns its wait state, or `None` if the client was not waiting.
@@ -130,7 +130,7 @@ fn is_pause_over(data: &Dataset) -> bool {
 /// it can no longer be served.
 pub(super) fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) -> bool {
     match conn.wait() {
-        Some(Wait::Keys) => {
+        Some(WaitCondition::Keys) => {
             let Some(waiter) = conn.session().blocked().cloned() else { return false };
             // False if the client has already been served and its reply is in the mailbox.
             let was_blocked = data.forget_waiter(conn.session_mut());
@@ -139,7 +139,7 @@ pub(super) fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) ->
             }
             was_blocked
         }
-        Some(Wait::Replicas { .. } | Wait::LoginFailed) => true,
+        Some(WaitCondition::Replicas { .. } | WaitCondition::LoginFailed) => true,
         _ => false,
     }
 }
@@ -154,35 +154,35 @@ pub(super) fn write_reply(
 ) {
     let mut reply = Reply::new(out, resp);
     match waiting.wait {
-        Wait::Replicas { replicas, offset, is_required: true, .. } => {
+        WaitCondition::Replicas { replicas, offset, is_required: true, .. } => {
             if replication.acked_by(offset) >= replicas {
                 reply.ok();
             } else {
                 reply.error(&protocol::ReplyError::NO_REPLICAS);
             }
         }
-        Wait::Replicas { offset, disks: None, .. } => reply.integer(replication.acked_by(offset) as i64),
-        Wait::Replicas { disks: Some(disks), .. } if disks.own && !batch.settings.appendonly => {
+        WaitCondition::Replicas { offset, disks: None, .. } => reply.integer(replication.acked_by(offset) as i64),
+        WaitCondition::Replicas { disks: Some(disks), .. } if disks.own && !batch.settings.appendonly => {
             reply.error(&no_aof());
         }
-        Wait::Replicas { offset, .. } => {
+        WaitCondition::Replicas { offset, .. } => {
             let (own, replicas) = replication.on_disks(offset);
             reply_on_disks(&mut reply, own, replicas);
         }
-        Wait::Snapshot { .. } => reply.simple("Background saving started"),
-        Wait::Keys => out.extend_from_slice(&timeout_reply(resp)),
-        Wait::LoginFailed => out.extend_from_slice(&waiting.late_reply),
-        Wait::Unpaused
-        | Wait::Stalled
-        | Wait::SlotHeld { .. }
-        | Wait::Compression
-        | Wait::Exclusive
-        | Wait::Delayed
-        | Wait::HandedOver
-        | Wait::Search
-        | Wait::Indexing
-        | Wait::Backlog
-        | Wait::Answered => {}
+        WaitCondition::Snapshot { .. } => reply.simple("Background saving started"),
+        WaitCondition::Keys => out.extend_from_slice(&timeout_reply(resp)),
+        WaitCondition::LoginFailed => out.extend_from_slice(&waiting.late_reply),
+        WaitCondition::Unpaused
+        | WaitCondition::Stalled
+        | WaitCondition::SlotHeld { .. }
+        | WaitCondition::Compression
+        | WaitCondition::Exclusive
+        | WaitCondition::Delayed
+        | WaitCondition::HandedOver
+        | WaitCondition::Search
+        | WaitCondition::Indexing
+        | WaitCondition::Backlog
+        | WaitCondition::Answered => {}
     }
 }
 
@@ -200,10 +200,10 @@ impl<'s> WaitCheck<'s> {
     }
 
     /// Whether a polled wait is over.
-    pub(super) fn is_over(&mut self, wait: &Wait) -> bool {
+    pub(super) fn is_over(&mut self, wait: &WaitCondition) -> bool {
         let server = self.server;
         match wait {
-            Wait::Replicas { replicas, offset, deadline_ms, disks, .. } => {
+            WaitCondition::Replicas { replicas, offset, deadline_ms, disks, .. } => {
                 let enough = match disks {
                     None => self.is_acked(*replicas, *offset),
                     Some(disks) => {
@@ -214,27 +214,27 @@ impl<'s> WaitCheck<'s> {
                 };
                 enough || deadline_ms.is_some_and(|deadline_ms| self.now_ms >= deadline_ms)
             }
-            Wait::Snapshot { taken } => {
+            WaitCondition::Snapshot { taken } => {
                 // Also stop waiting if no save is running: a save can fail before its snapshot begins.
                 server.disk.snapshots().taken() > *taken || !server.disk.saves().is_saving()
             }
-            Wait::Unpaused => is_pause_over(&server.data),
-            Wait::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,
-            Wait::Compression => !server.data.must_await_compression(),
-            Wait::Stalled => {
+            WaitCondition::Unpaused => is_pause_over(&server.data),
+            WaitCondition::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,
+            WaitCondition::Compression => !server.data.must_await_compression(),
+            WaitCondition::Stalled => {
                 server.stalls.service() == ServiceLevel::Normal
                     && server.data.paused() != PauseScope::Keys
                     && !server.replication.awaits_balancer()
             }
-            Wait::Keys
-            | Wait::Exclusive
-            | Wait::Delayed
-            | Wait::LoginFailed
-            | Wait::HandedOver
-            | Wait::Search
-            | Wait::Indexing
-            | Wait::Backlog
-            | Wait::Answered => false,
+            WaitCondition::Keys
+            | WaitCondition::Exclusive
+            | WaitCondition::Delayed
+            | WaitCondition::LoginFailed
+            | WaitCondition::HandedOver
+            | WaitCondition::Search
+            | WaitCondition::Indexing
+            | WaitCondition::Backlog
+            | WaitCondition::Answered => false,
         }
     }
 

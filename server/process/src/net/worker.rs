@@ -3,20 +3,20 @@
 use super::admission::TOO_MANY_CLIENTS;
 use super::busy_server::BusyResponder;
 use super::guard::BatchGuard;
-use super::input::{self, Input, Parser};
+use super::input::{self, InputReader, Parser};
 use super::limits::{close_for_query, is_abandoned, is_query_too_large};
 use super::memory::ClientEviction;
 use super::meter::UsageMeter;
 use super::outbox::{Outbox, Phase};
 use super::pipeline::PipelineLimit;
-use super::{Closed, replication};
+use super::{ConnectionClosed, replication};
 use command_table::Flags;
 use commands::{Batch, CommandSizes, Executor, Invocation, Outcome, ServerConditions, SpecialAccess};
 use node::Server;
 use os::clock;
 use protocol::request::{Limits, ParseStep, RequestParser};
 use protocol::{Argv, Reply};
-use session::{Conn, ConnRequest, Debugger, REPLIES_BYTES, Session, SessionFlags, Wait};
+use session::{Conn, ConnRequest, Debugger, REPLIES_BYTES, Session, SessionFlags, WaitCondition};
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,7 +27,7 @@ const MASTER_BULK_MAX: i64 = u32::MAX as i64;
 /// The per-thread state for reading, executing and answering requests.
 pub(super) struct Worker {
     pub executor: Executor,
-    pub input: Input,
+    pub input: InputReader,
     pub outbox: Outbox,
     pub meter: UsageMeter,
     pub memory: ClientEviction,
@@ -55,7 +55,7 @@ impl Worker {
     pub(super) fn new(server: Arc<Server>) -> Worker {
         let executor = Executor::new(server, os::random::seed());
         Worker {
-            input: Input::default(),
+            input: InputReader::default(),
             outbox: Outbox::new(executor.stats.clone()),
             meter: UsageMeter::new(executor.stats.clone()),
             memory: ClientEviction::default(),
@@ -70,26 +70,26 @@ impl Worker {
         self.outbox.replies.bytes.shrink_to(if has_clients { REPLIES_BYTES } else { 0 });
         self.outbox.spare.set(0);
         if !has_clients {
-            self.input = Input::default();
+            self.input = InputReader::default();
         }
     }
 
     /// Sends as much of a connection's output as is currently allowed.
     #[inline]
-    pub(super) fn flush(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn flush(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), ConnectionClosed> {
         self.outbox.flush(guard, &mut self.meter, conn)
     }
 
     /// Sends the new replies, or queues them on the connection if they cannot be sent yet.
     #[inline]
-    pub(super) fn send_replies(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn send_replies(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), ConnectionClosed> {
         self.outbox.send_replies(guard, &mut self.meter, conn)
     }
 
     /// Continues an interrupted pipeline, or reads once from the client's socket and runs the commands that are complete.
-    pub(super) fn read_and_run(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn read_and_run(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn) -> Result<(), ConnectionClosed> {
         if input::is_suspended(conn) {
-            return if is_abandoned(conn, guard.batch.real_ms) { Err(Closed) } else { Ok(()) };
+            return if is_abandoned(conn, guard.batch.real_ms) { Err(ConnectionClosed) } else { Ok(()) };
         }
         if guard.holds_for_receipt(conn) {
             // Run no more commands while earlier replies are held until tracking clients receive their invalidation
@@ -129,16 +129,16 @@ impl Worker {
         &mut self,
         guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
-    ) -> Result<(), Closed> {
+    ) -> Result<(), ConnectionClosed> {
         conn.consume(|conn, input| self.run_input(guard, conn, input))?;
         self.end_input(guard, conn)
     }
 
     /// Checks the remaining input against the query buffer limit, and sends the replies.
     #[inline]
-    fn end_input(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    fn end_input(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), ConnectionClosed> {
         if conn.is_closing() {
-            return Err(Closed);
+            return Err(ConnectionClosed);
         }
         if conn.is_master() {
             guard.server.replication.received(conn);
@@ -154,11 +154,11 @@ impl Worker {
         guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
         data: &[u8],
-    ) -> Result<usize, Closed> {
+    ) -> Result<usize, ConnectionClosed> {
         guard.server.replication.check_link(conn);
         if conn.session().is(SessionFlags::MASTER) && !conn.is_waiting() && !conn.is_closing() {
             if guard.server.data.busy().is_any() {
-                conn.start_waiting(Wait::Unpaused);
+                conn.start_waiting(WaitCondition::Unpaused);
             } else {
                 guard.server.replication.begin_applying();
             }
@@ -181,7 +181,7 @@ impl Worker {
         conn: &mut Conn,
         Parser { progress, ahead }: &mut Parser,
         data: &[u8],
-    ) -> Result<usize, Closed> {
+    ) -> Result<usize, ConnectionClosed> {
         let mut at = 0;
         let mut limit = PipelineLimit::new(conn, data.len());
         // Do not apply this node's `proto-max-bulk-len` to replicated commands: the master has already accepted them.
@@ -241,7 +241,7 @@ impl Worker {
 
     /// Sends the accumulated replies in the middle of a pipeline. Returns false if the client has hit a memory or rate
     /// limit, or must wait for invalidation messages.
-    fn send_between_commands(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<bool, Closed> {
+    fn send_between_commands(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<bool, ConnectionClosed> {
         // Mark the pipeline as interrupted, so that its remaining commands run even if the write fails.
         conn.interrupt();
         let result = self.send_replies(guard, conn);
@@ -360,13 +360,13 @@ impl Worker {
             outcome = self.execute_exclusively(guard, conn, command);
         }
         match outcome {
-            Outcome::Postponed => conn.start_waiting(Wait::Unpaused),
-            Outcome::Stalled => conn.start_waiting(Wait::Stalled),
+            Outcome::Postponed => conn.start_waiting(WaitCondition::Unpaused),
+            Outcome::Stalled => conn.start_waiting(WaitCondition::Stalled),
             Outcome::SlotHeld => {
-                conn.start_waiting(Wait::SlotHeld { changes: guard.server.data.holds().slot_changes() })
+                conn.start_waiting(WaitCondition::SlotHeld { changes: guard.server.data.holds().slot_changes() })
             }
-            Outcome::Compression => conn.start_waiting(Wait::Compression),
-            Outcome::Backlog => conn.start_waiting(Wait::Backlog),
+            Outcome::Compression => conn.start_waiting(WaitCondition::Compression),
+            Outcome::Backlog => conn.start_waiting(WaitCondition::Backlog),
             Outcome::Wait(wait) => conn.start_waiting(wait),
             Outcome::NeedsFirstThread => {
                 self.leaving.push(conn.session().id());
@@ -480,7 +480,7 @@ impl Worker {
                 // Do not delay the reply if the client receives push messages, which could overtake it.
                 let is_held = !conn.session().is_any(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED);
                 resume(out.split_off(if is_held { start } else { out.len() }));
-                conn.start_waiting(Wait::Indexing);
+                conn.start_waiting(WaitCondition::Indexing);
                 conn.interrupt();
             }
             Some(ConnRequest::UserChanged) => self.meter.work_for(conn.session()),

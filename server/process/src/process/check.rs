@@ -14,10 +14,10 @@ mod headroom;
 mod resources;
 mod key_discarder;
 
-use super::cli::{self, CliAction, Start};
+use super::cli::{self, CliAction, StartupOptions};
 use super::config_file::{ConfigError, ConfigPurpose};
 use super::{load, prepare};
-use command_table::Mode;
+use command_table::ProcessMode;
 use config::Settings;
 use disk::{LoadError, aof_names};
 use key_discarder::KeyDiscarder;
@@ -25,7 +25,7 @@ use node::Server;
 use os::{complain, memory, say};
 use persistence::aof::{PlanError, plan};
 use persistence::check::{EXIT_FAILURE, EXIT_OK};
-use persistence::storage::{Disk, OverlayStorage};
+use persistence::storage::{DiskStorage, OverlayStorage};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -86,7 +86,7 @@ impl CheckFailure {
 
 /// Runs `balas check-config` and returns the exit code. `args` are server arguments, plus an optional `--load-data`.
 /// `describe` formats an error without passwords.
-pub fn check_config(args: &[String], mode: Mode, describe: fn(&ConfigError) -> String) -> i32 {
+pub fn check_config(args: &[String], mode: ProcessMode, describe: fn(&ConfigError) -> String) -> i32 {
     let loads = args.iter().any(|arg| arg == LOAD_OPTION);
     let args = Vec::from_iter(args.iter().filter(|arg| *arg != LOAD_OPTION).cloned());
     let result = match cli::parse_for(ConfigPurpose::Check, &args, mode) {
@@ -104,7 +104,7 @@ pub fn check_config(args: &[String], mode: Mode, describe: fn(&ConfigError) -> S
     code
 }
 
-fn dry_run(start: Start, loads: bool) -> Result<(), CheckFailure> {
+fn dry_run(start: StartupOptions, loads: bool) -> Result<(), CheckFailure> {
     let server = prepare(start)?.into_server()?;
     let settings = server.settings();
     resources::check(&settings, server.sentinel.is_some())?;
@@ -129,7 +129,7 @@ fn dry_run(start: Start, loads: bool) -> Result<(), CheckFailure> {
         say!("A start brings back the files in {}.", set.display());
         std::env::set_current_dir(set)?;
     }
-    let view = if settings.appendonly { view_of_aof(&settings)? } else { OverlayStorage::of(Disk::new(".")) };
+    let view = if settings.appendonly { view_of_aof(&settings)? } else { OverlayStorage::of(DiskStorage::new(".")) };
     let is_restore = has_marker || marked.is_some();
     let LoadSummary { files, freed_keys, freed_bytes } = load_data(&server, view, is_restore, give_up)?;
     if is_restore && freed_keys == 0 {
@@ -163,7 +163,7 @@ fn view_of_aof(settings: &Settings) -> Result<OverlayStorage, LoadError> {
     const ATTEMPTS: usize = 10;
     let mut left = ATTEMPTS;
     loop {
-        let view = OverlayStorage::of(Disk::new("."));
+        let view = OverlayStorage::of(DiskStorage::new("."));
         left -= 1;
         match plan(&view, &aof_names(settings)) {
             Err(PlanError::Missing { .. }) if left > 0 => {}

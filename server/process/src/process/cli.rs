@@ -1,7 +1,7 @@
 //! The command line: a configuration file, `-` for standard input, and directives.
 
 use crate::process::config_file::{ConfigError, ConfigPurpose, ParsedConfig, secret_args};
-use command_table::Mode;
+use command_table::ProcessMode;
 use config::text_of;
 use os::identity;
 use std::io::Read;
@@ -16,12 +16,12 @@ pub enum CliAction {
         megabytes: Option<usize>,
     },
     CheckSystem,
-    Serve(Box<Start>),
+    Serve(Box<StartupOptions>),
 }
 
 /// How to start the server.
 #[derive(Default)]
-pub struct Start {
+pub struct StartupOptions {
     pub purpose: ConfigPurpose,
     pub loaded: ParsedConfig,
     /// The `sentinel` lines. `None` unless the process runs as a Sentinel.
@@ -35,14 +35,14 @@ pub struct Start {
 
 /// Parses the arguments after the program's name. Later sources override earlier ones. The order is: the
 /// file, standard input, directives.
-pub fn parse(args: &[String], mode: Mode) -> Result<CliAction, ConfigError> {
+pub fn parse(args: &[String], mode: ProcessMode) -> Result<CliAction, ConfigError> {
     parse_for(ConfigPurpose::Start, args, mode)
 }
 
 pub(super) fn parse_for(
     purpose: ConfigPurpose,
     args: &[String],
-    mode: Mode,
+    mode: ProcessMode,
 ) -> Result<CliAction, ConfigError> {
     match args.first().map(String::as_str) {
         Some("-v" | "--version") => return Ok(CliAction::Version),
@@ -54,12 +54,12 @@ pub(super) fn parse_for(
         Some("--check-system") => return Ok(CliAction::CheckSystem),
         _ => {}
     }
-    let mut start = Start {
+    let mut start = StartupOptions {
         purpose,
         loaded: ParsedConfig::new(mode),
         configured: !args.is_empty(),
         secret_args: secret_args(args),
-        ..Start::default()
+        ..StartupOptions::default()
     };
     start.loaded.values.start_as(identity::own());
     let mut rest = args;

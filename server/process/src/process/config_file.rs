@@ -1,10 +1,10 @@
 //! Reads configuration directives from redis.conf and from the command line.
 
 use super::redact;
-use command_table::Mode;
-use config::reader::{DirectiveError, Location, Origin, Reader};
-use config::text_file::{Pitfall, begins_comment};
-use config::{PARAMS, Settings, Values, bytes_of, path_of, row_of, text_of};
+use command_table::ProcessMode;
+use config::reader::{DirectiveError, Location, Origin, DirectiveVisitor};
+use config::text_file::{SyntaxMistake, begins_comment};
+use config::{PARAMS, Settings, ParamValues, bytes_of, path_of, row_of, text_of};
 use os::{identity, is_executable};
 use protocol::Module;
 use protocol::request::split_quoted;
@@ -28,8 +28,8 @@ pub enum ConfigPurpose {
 /// The configuration merged from all sources: parameter values, and directives that are not in the parameter table.
 #[derive(Default)]
 pub struct ParsedConfig {
-    mode: Mode,
-    pub values: Values,
+    mode: ProcessMode,
+    pub values: ParamValues,
     /// `rename-command old new`; an empty new name removes the command.
     pub renamed: Vec<(String, String)>,
     /// The words of the `user` and `role` lines.
@@ -102,7 +102,7 @@ impl fmt::Display for ConfigError {
         }
         match &self.place {
             Location::Line { line, .. } => {
-                Pitfall::of(line).map_or(Ok(()), |pitfall| write!(f, "\n{pitfall}"))
+                SyntaxMistake::of(line).map_or(Ok(()), |pitfall| write!(f, "\n{pitfall}"))
             }
             _ => Ok(()),
         }
@@ -128,16 +128,16 @@ const PROTECTED_MODE_VARIABLE: &str = "BALAS_PROTECTED_MODE";
 const IO_THREADS_VARIABLE: &str = "BALAS_IO_THREADS";
 
 impl ParsedConfig {
-    pub fn new(mode: Mode) -> ParsedConfig {
+    pub fn new(mode: ProcessMode) -> ParsedConfig {
         let mut loaded = ParsedConfig { mode, ..ParsedConfig::default() };
-        if mode == Mode::Sentinel {
+        if mode == ProcessMode::Sentinel {
             loaded.values.preset("port", SENTINEL_PORT);
         }
         let is_unprotected = std::env::var_os(PROTECTED_MODE_VARIABLE).is_some_and(|value| value == "no");
-        if mode == Mode::Sentinel || is_unprotected {
+        if mode == ProcessMode::Sentinel || is_unprotected {
             loaded.values.preset("protected-mode", "no");
         }
-        if mode != Mode::Sentinel
+        if mode != ProcessMode::Sentinel
             && std::env::var_os(IO_THREADS_VARIABLE).is_some_and(|value| value == "auto")
         {
             loaded.values.preset("io-threads", "auto");
@@ -147,7 +147,7 @@ impl ParsedConfig {
 
     /// Parses the `sentinel` lines. Returns `None` if the process is not a Sentinel.
     pub fn sentinel_conf(&self) -> Result<Option<sentinel::Conf>, ConfigError> {
-        if self.mode != Mode::Sentinel {
+        if self.mode != ProcessMode::Sentinel {
             return Ok(None);
         }
         let lines: Vec<&str> = self.sentinel_lines.iter().map(|(line, _)| line.as_str()).collect();
@@ -253,7 +253,7 @@ impl ParsedConfig {
             "bind" if args.iter().any(|word| begins_comment(word)) => {
                 return Err("Invalid bind address".into());
             }
-            "sentinel" if self.mode == Mode::Server => {
+            "sentinel" if self.mode == ProcessMode::Server => {
                 return Err("sentinel directive while not in sentinel mode".into());
             }
             "sentinel" => {}
@@ -313,7 +313,7 @@ impl ParsedConfig {
 
     /// Adds a warning that lists the directives that have no effect. Requires: all sources have been read.
     pub(super) fn warn_of_ignored(&mut self) {
-        let mut names = self.values.ignored(&Values::default());
+        let mut names = self.values.ignored(&ParamValues::default());
         names.retain(|name| !self.ignored.contains(*name));
         names.extend(self.ignored.iter().map(String::as_str));
         self.warnings.extend(config::no_effect_warning(&names));
@@ -363,7 +363,7 @@ impl ParsedConfig {
     }
 }
 
-impl Reader for ParsedConfig {
+impl DirectiveVisitor for ParsedConfig {
     fn dir(&self) -> &str {
         self.values.text("dir")
     }

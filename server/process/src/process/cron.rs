@@ -2,7 +2,7 @@
 
 use crate::net::IoPool;
 use config::Config;
-use keyspace::expire::StreamCycle;
+use keyspace::expire::IdmpExpireCycle;
 use node::Server;
 use os::{clock, data_clock};
 use session::Mail;
@@ -19,7 +19,7 @@ const EXPIRE_SLICE: Duration = Duration::from_millis(5);
 /// Runs until the process ends.
 pub fn run(server: &Arc<Server>, mut pool: IoPool) {
     let mut expiry = ExpireCycles::new(os::random::seed());
-    let mut idmp_expiry = StreamCycle::default();
+    let mut idmp_expiry = IdmpExpireCycle::default();
     let mut idmp_second = 0;
     let stats = server.stats.thread();
     let mut is_behind = false;

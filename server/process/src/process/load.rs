@@ -4,7 +4,7 @@ use commands::Loader;
 use config::Settings;
 use disk::{LoadError, RestoreMarker};
 use node::Server;
-use persistence::storage::{Disk, Storage};
+use persistence::storage::{DiskStorage, Storage};
 use protocol::Slot;
 use replication::Master;
 use std::io;
@@ -21,7 +21,7 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
         if settings.appendonly {
             make_aof_dir(&settings)?;
         }
-        let files = load_files(server, &sole, Disk::new("."), marker.is_some())?;
+        let files = load_files(server, &sole, DiskStorage::new("."), marker.is_some())?;
         if marker.is_some() {
             require_restored_data(server)?;
         }

@@ -2,7 +2,7 @@
 //! the policy's decisions, such as defragmenting, evicting keys or returning free pages to the OS.
 
 use config::Settings;
-use config::container::{self, Container};
+use config::container::{self, ProcessCgroups};
 use keyspace::defrag::PassStatus;
 use node::Server;
 use os::clock::{self, MIN_REST};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use store::Invalidations;
 use store::memory_policy::{BUSY_INTERVAL, CgroupLimit, Decision, PassState, Plan, Policy, Sample};
 use store::{Throttle, lazyfree};
-use threads::Loading;
+use threads::LoadingMode;
 
 /// How long defragmentation waits before retrying a slot that another thread has locked.
 const BLOCKED_DELAY: Duration = Duration::from_micros(500);
@@ -86,7 +86,7 @@ impl MemoryMonitor<'_> {
             throttle: Throttle::new(server.gate.threads()),
             limits: Vec::new(),
             limits_read_at: None,
-            limit_bytes: Container::own().last_limit_bytes(),
+            limit_bytes: ProcessCgroups::own().last_limit_bytes(),
             measure_at: clock::monotonic(),
             changes: 0,
             is_written: false,
@@ -97,7 +97,7 @@ impl MemoryMonitor<'_> {
     /// Samples memory usage and applies the policy's decision. Returns the time until the next check.
     fn check(&mut self, policy: &mut Policy, settings: &Settings) -> Duration {
         let (changes, is_loading) =
-            (self.server.data.changes(), self.server.data.loading().get() != Loading::No);
+            (self.server.data.changes(), self.server.data.loading().get() != LoadingMode::No);
         self.is_written = std::mem::replace(&mut self.changes, changes) != changes || is_loading;
         self.read_limits_if_due();
         let measured_bytes = self.measure_snapshot_if_due();
@@ -138,7 +138,7 @@ impl MemoryMonitor<'_> {
             is_snapshot_for_tools: self.server.replication.full_syncs().is_streaming_to_tools(),
             pass: self.pass,
             is_written: self.is_written,
-            is_loading: data.loading().get() != Loading::No,
+            is_loading: data.loading().get() != LoadingMode::No,
             is_replica: data.is_replica(),
             at_limit: store::MemoryLimitAction::of(data, settings),
             is_eviction_unfinished: data.eviction().is_unfinished(),
@@ -259,7 +259,7 @@ impl MemoryMonitor<'_> {
         }
         self.limits_read_at = Some(clock::monotonic());
         let before_bytes = memory::resident().anonymous_bytes;
-        let Some(groups) = Container::own().limited_groups() else { return };
+        let Some(groups) = ProcessCgroups::own().limited_groups() else { return };
         let own_bytes = memory::resident().anonymous_bytes.max(before_bytes);
         let limit = |group: container::Group| CgroupLimit {
             bytes: group.limit_bytes,
@@ -272,7 +272,7 @@ impl MemoryMonitor<'_> {
     /// Updates the settings if the container's memory limit has changed. If a slow script prevents exclusive access,
     /// the update is retried after the next cgroup reading.
     fn follow_limit(&mut self) {
-        let limit_bytes = Container::own().last_limit_bytes();
+        let limit_bytes = ProcessCgroups::own().last_limit_bytes();
         if limit_bytes != self.limit_bytes
             && let Some(exclusive) = self.server.gate.try_enter_exclusive()
         {

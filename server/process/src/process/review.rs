@@ -2,14 +2,14 @@
 
 use super::config_file::is_of_module;
 use command_table::{FindKeys, Flags, table};
-use config::{PARAMS, Settings, Values, row_of};
+use config::{PARAMS, Settings, ParamValues, row_of};
 use std::collections::BTreeMap;
 
 /// Validates another server's replies to `CONFIG GET *` and ACL LIST. Returns the errors and the warnings, neither of
 /// which contain passwords.
 pub fn review(directives: &BTreeMap<String, String>, acl_lines: &[String]) -> (Vec<String>, Vec<String>) {
     let mut errors: Vec<String> = acl_lines.iter().filter_map(|line| acl::check_line(line).err()).collect();
-    let mut values = Values::default();
+    let mut values = ParamValues::default();
     let mut warnings = Vec::new();
     // Skip `dir`, which would be validated against this machine's file system.
     for (name, value) in directives.iter().filter(|(name, _)| *name != "dir") {
@@ -25,7 +25,7 @@ pub fn review(directives: &BTreeMap<String, String>, acl_lines: &[String]) -> (V
             None => warnings.push(format!("Balas does not start if the configuration file contains {name}")),
         }
     }
-    let ignored = values.ignored(&Values::default());
+    let ignored = values.ignored(&ParamValues::default());
     warnings.extend(ignored.iter().map(|name| format!("{name} has no effect in Balas")));
     let settings = Settings::from_values(&values);
     errors.extend(settings.conflict().map(|(_, reason)| reason.to_owned()));

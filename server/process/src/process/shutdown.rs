@@ -16,7 +16,7 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::error_reply;
-use threads::{ExclusiveProof, Loading};
+use threads::{ExclusiveProof, LoadingMode};
 
 /// How often the offsets of lagging replicas are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -110,7 +110,7 @@ impl ShutdownAttempt<'_> {
 
     /// Whether there is a complete dataset to save. False for a Sentinel, which has none.
     fn has_whole_dataset(&self) -> bool {
-        self.server.data.loading().get() == Loading::No
+        self.server.data.loading().get() == LoadingMode::No
             && !self.server.data.is_incomplete()
             && self.server.sentinel.is_none()
     }

@@ -2,10 +2,10 @@
 //!
 //! A [dry run](super::check) takes the same steps, so it reports the same errors and warnings as a real start.
 
-use super::cli::Start;
+use super::cli::StartupOptions;
 use super::config_file::ConfigPurpose;
 use super::{daemon, failed, huge_pages};
-use config::{Config, PARAMS, Settings, Values, path_of, row_of, strerror, text_of};
+use config::{Config, PARAMS, Settings, ParamValues, path_of, row_of, strerror, text_of};
 use node::Server;
 use os::{crash, identity, limits, log, random, supervised, title};
 use std::io;
@@ -23,7 +23,7 @@ pub struct PreparedStartup {
 /// Sets up the process: its directory, log and limits. With `daemonize yes`, only the daemon returns.
 ///
 /// Requires: no other thread is running, because this may fork. A dry run never forks.
-pub fn prepare(start: Start) -> io::Result<PreparedStartup> {
+pub fn prepare(start: StartupOptions) -> io::Result<PreparedStartup> {
     let settings = Settings::from_values(&start.loaded.values);
     let hidden = title::hide_args(&start.secret_args);
     let dir = enter_dir(start.loaded.values.text("dir"))?;
@@ -41,7 +41,7 @@ pub fn prepare(start: Start) -> io::Result<PreparedStartup> {
         announce(start.configured);
         supervised::begin();
     }
-    let Start { purpose, loaded, sentinel, file, .. } = start;
+    let StartupOptions { purpose, loaded, sentinel, file, .. } = start;
     let mut values = loaded.values;
     set(&mut values, "dir", &dir);
     limit_databases_in_cluster(&settings, &mut values);
@@ -144,7 +144,7 @@ fn enter_dir(dir: &str) -> io::Result<String> {
     Ok(text_of(std::env::current_dir()?.as_os_str().as_encoded_bytes()))
 }
 
-fn set(values: &mut Values, name: &str, text: &str) {
+fn set(values: &mut ParamValues, name: &str, text: &str) {
     let row = row_of(name).expect("in the table");
     // This cannot fail, because the text was made from a valid value.
     let _ = values.set(row, &[text.to_owned()]);
@@ -152,7 +152,7 @@ fn set(values: &mut Values, name: &str, text: &str) {
 
 /// Forces `databases` to 1 in cluster mode, as Redis does. With the Valkey identity, the setting is left alone, because
 /// Valkey ignores it in a cluster.
-fn limit_databases_in_cluster(settings: &Settings, values: &mut Values) {
+fn limit_databases_in_cluster(settings: &Settings, values: &mut ParamValues) {
     let row = row_of("databases").expect("in the table");
     let databases = values.get(row).to_text(&PARAMS[row]);
     if settings.is_redis_cluster() && databases != "1" {

@@ -11,16 +11,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// The result of a check.
-enum Finding {
+enum CheckResult {
     Fine,
     /// The check does not apply to this system.
     Skipped,
     Warning(String),
 }
 
-type Check = fn() -> Finding;
+type CheckFn = fn() -> CheckResult;
 
-const CHECKS: [(&str, Check); 4] = [
+const CHECKS: [(&str, CheckFn); 4] = [
     ("slow-clocksource", clock_is_fast),
     ("xen-clocksource", clock_is_not_xen),
     ("overcommit", overcommit_is_on),
@@ -32,9 +32,9 @@ pub fn run() -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for (name, check) in CHECKS {
         match check() {
-            Finding::Fine => say!("[{name}]...OK"),
-            Finding::Skipped => say!("[{name}]...skipped"),
-            Finding::Warning(text) => {
+            CheckResult::Fine => say!("[{name}]...OK"),
+            CheckResult::Skipped => say!("[{name}]...skipped"),
+            CheckResult::Warning(text) => {
                 say!("[{name}]...WARNING:\n{text}");
                 code = ExitCode::FAILURE;
             }
@@ -49,16 +49,16 @@ fn read_kernel_file(file: KernelFile) -> Option<String> {
 }
 
 /// Reads a kernel setting, and returns `warning` if `is_bad` is true for its value.
-fn check_setting(file: KernelFile, is_bad: impl FnOnce(&str) -> bool, warning: &str) -> Finding {
+fn check_setting(file: KernelFile, is_bad: impl FnOnce(&str) -> bool, warning: &str) -> CheckResult {
     match read_kernel_file(file) {
-        None => Finding::Skipped,
-        Some(value) if is_bad(&value) => Finding::Warning(warning.to_owned()),
-        Some(_) => Finding::Fine,
+        None => CheckResult::Skipped,
+        Some(value) if is_bad(&value) => CheckResult::Warning(warning.to_owned()),
+        Some(_) => CheckResult::Fine,
     }
 }
 
 /// Checks that reading the clock needs no system call.
-fn clock_is_fast() -> Finding {
+fn clock_is_fast() -> CheckResult {
     /// How long to measure. This spans five kernel ticks, because the kernel accounts for CPU time in whole ticks.
     const MEASURED_TIME: Duration = Duration::from_millis(50);
     let before = cpu_of_process();
@@ -67,10 +67,10 @@ fn clock_is_fast() -> Finding {
     let after = cpu_of_process();
     let (system, user) = (after.system - before.system, after.user - before.user);
     if system * 10.0 <= system + user {
-        return Finding::Fine;
+        return CheckResult::Fine;
     }
     let named = |file| read_kernel_file(file).unwrap_or_default();
-    Finding::Warning(format!(
+    CheckResult::Warning(format!(
         "Slow system clocksource detected: with '{}', reading the time needs a system call, which slows down \
          every command. The kernel offers: {}. Write a faster one, usually tsc, to \
          {CLOCK}, and add it to the boot parameter 'clocksource=' to keep it.",
@@ -79,14 +79,14 @@ fn clock_is_fast() -> Finding {
     ))
 }
 
-fn clock_is_not_xen() -> Finding {
+fn clock_is_not_xen() -> CheckResult {
     let warning = "The clocksource is 'xen', which often needs a system call to read the time. 'balas \
         --check-system' measures whether it does here, under [slow-clocksource].";
     check_setting(CLOCK, |clock| clock == "xen", warning)
 }
 
 /// Checks that overcommit is not in mode 2, in which allocations can fail while memory is still free.
-fn overcommit_is_on() -> Finding {
+fn overcommit_is_on() -> CheckResult {
     let warning = "Memory overcommit is off (vm.overcommit_memory = 2): the server may be refused memory \
         that the machine has. Set the sysctl vm.overcommit_memory to 0 or 1, and keep the setting in \
         /etc/sysctl.d.";
@@ -95,7 +95,7 @@ fn overcommit_is_on() -> Finding {
 
 /// Checks that transparent huge pages are not forced on the process. The server normally opts out, unless `disable-thp`
 /// is off.
-fn huge_pages_are_off() -> Finding {
+fn huge_pages_are_off() -> CheckResult {
     let warning = "Transparent Huge Pages (THP) are set to 'always', and this process is not allowed to opt \
         out. It can therefore hold more memory than its data needs. Write 'madvise' to \
         /sys/kernel/mm/transparent_hugepage/enabled, or boot with transparent_hugepage=madvise, and restart \

@@ -1,6 +1,6 @@
 //! Sets the [data clock](os::data_clock) when `balas cluster control` [requests it](config::test_clock).
 
-use config::test_clock::{Report, Request, VARIABLE};
+use config::test_clock::{ClockShiftReport, ClockShiftRequest, VARIABLE};
 use node::Server;
 use os::{clock, data_clock, log};
 use session::{HoldOwner, Mail};
@@ -23,15 +23,15 @@ pub(super) fn start(server: Arc<Server>) -> io::Result<()> {
         "The test clock is enabled by {VARIABLE}, so tests can expire keys early. Do not use it in production."
     ));
     let mut signals = Signals::new([SIGUSR2])?;
-    set_offset(Request::read(&dir)?);
+    set_offset(ClockShiftRequest::read(&dir)?);
     // Write an initial report file to tell the controller that the SIGUSR2 handler is installed.
-    Report::default().write(&dir)?;
+    ClockShiftReport::default().write(&dir)?;
     thread::Builder::new().name("test-clock".into()).spawn(move || {
         let mut stats = None;
         for _ in signals.forever() {
             let stats = stats.get_or_insert_with(|| server.stats.thread());
             if let Err(error) =
-                Request::read(&dir).and_then(|request| apply(&server, request, stats).write(&dir))
+                ClockShiftRequest::read(&dir).and_then(|request| apply(&server, request, stats).write(&dir))
             {
                 log::warning(&format!("Can't use the test clock in {}: {error}", dir.display()));
             }
@@ -40,7 +40,7 @@ pub(super) fn start(server: Arc<Server>) -> io::Result<()> {
     Ok(())
 }
 
-fn set_offset(request: Request) {
+fn set_offset(request: ClockShiftRequest) {
     let offset_ms = request.offset_ms;
     if offset_ms != data_clock::offset_ms() {
         data_clock::set_offset_ms(offset_ms);
@@ -49,7 +49,7 @@ fn set_offset(request: Request) {
     }
 }
 
-fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
+fn apply(server: &Server, request: ClockShiftRequest, stats: &ThreadStats) -> ClockShiftReport {
     let Server { data, replication, .. } = server;
     // A key is still alive in the last millisecond of its TTL. Wait one more, so that advancing the clock by exactly
     // the TTL expires the key.
@@ -71,7 +71,7 @@ fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
     let repl_offset = data.log().end();
     deliver_mail(server);
     let master = replication.master().filter(|_| !is_paused && !replication.is_link_down());
-    Report {
+    ClockShiftReport {
         serial: request.serial,
         is_held,
         repl_offset,

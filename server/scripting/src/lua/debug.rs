@@ -4,7 +4,7 @@ use super::errors::{self, raise};
 use super::redis::run_command;
 use super::state::{NativeContext, tick, with_host};
 use crate::engine::{CallResult, Host};
-use lua::{Buffer, Error, FrameInfo, Lua, Result, Table, Value, View, number};
+use lua::{MeteredVec, Error, FrameInfo, Lua, Result, Table, Value, ValueView, number};
 use protocol::{ArgVec, Argv};
 use session::{Debugger, DebuggerAction};
 use std::rc::Rc;
@@ -213,13 +213,13 @@ fn quoted(text: &[u8]) -> Vec<u8> {
 }
 
 /// Formats a value for the debugger.
-fn format_value(lua: &Lua, out: &mut Buffer, value: Value, depth: usize) -> Result<()> {
+fn format_value(lua: &Lua, out: &mut MeteredVec, value: Value, depth: usize) -> Result<()> {
     match value.view() {
         _ if depth == DEPTH_MAX => out.extend(b"<max recursion level reached! Nested table?>"),
-        View::Nil => out.extend(b"nil"),
-        View::Bool(is_true) => out.extend(if is_true { b"true" } else { b"false" }),
-        View::Number(n) => out.extend(&number::general(n, DIGITS)),
-        View::Str(text) => {
+        ValueView::Nil => out.extend(b"nil"),
+        ValueView::Bool(is_true) => out.extend(if is_true { b"true" } else { b"false" }),
+        ValueView::Number(n) => out.extend(&number::general(n, DIGITS)),
+        ValueView::Str(text) => {
             out.push(b'"')?;
             for piece in lua.bytes(text).chunks(QUOTED_PIECE_BYTES) {
                 let piece = quoted(piece);
@@ -228,13 +228,13 @@ fn format_value(lua: &Lua, out: &mut Buffer, value: Value, depth: usize) -> Resu
             }
             out.push(b'"')
         }
-        View::Table(table) => format_table(lua, out, table, depth + 1),
-        View::Null => out.extend(b"\"light-userdata@(nil)\""),
+        ValueView::Table(table) => format_table(lua, out, table, depth + 1),
+        ValueView::Null => out.extend(b"\"light-userdata@(nil)\""),
         _ => out.extend(format!("\"{}@{:#x}\"", value.type_name(), value.address()).as_bytes()),
     }
 }
 
-fn format_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Result<()> {
+fn format_table(lua: &Lua, out: &mut MeteredVec, table: Table, depth: usize) -> Result<()> {
     let mut is_array = true;
     let mut count = 0usize;
     let mut cursor = 0;

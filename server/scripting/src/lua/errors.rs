@@ -1,7 +1,7 @@
 //! Converts between Lua error tables (`{err = …}`) and error replies.
 
 use super::state::InternedNames;
-use lua::{Error, FrameKind, Lua, Result, Table, Text, Value, View, extensions};
+use lua::{Error, FrameKind, Lua, Result, Table, StringBytes, Value, ValueView, extensions};
 use std::fmt;
 
 /// The maximum length of an error message.
@@ -67,9 +67,9 @@ fn text_of_plain(lua: &mut Lua, value: Value) -> Result<Vec<u8>> {
         return Ok([b"ERR ", shown(lua.bytes(text))].concat());
     }
     let text = match value.view() {
-        View::Nil => "ERR nil".to_owned(),
-        View::Bool(is_true) => format!("ERR {is_true}"),
-        View::Null => "ERR userdata: (nil)".to_owned(),
+        ValueView::Nil => "ERR nil".to_owned(),
+        ValueView::Bool(is_true) => format!("ERR {is_true}"),
+        ValueView::Null => "ERR userdata: (nil)".to_owned(),
         _ => format!("ERR {}: {:#x}", value.type_name(), value.address()),
     };
     Ok(text.into_bytes())
@@ -100,7 +100,7 @@ impl ErrorTable {
 
 /// A chunk name and line number.
 pub(super) struct SourceLocation {
-    pub source: Text,
+    pub source: StringBytes,
     /// -1 if the function is not written in Lua.
     pub line: i64,
 }

@@ -12,20 +12,20 @@ mod debug;
 mod environment;
 mod errors;
 mod from_reply;
-pub(crate) mod reach;
+pub(crate) mod key_access;
 mod redis;
 mod register;
 mod state;
 mod to_reply;
 
-use crate::Scripts;
+use crate::ScriptingState;
 use crate::cache::{Script, Sha};
-use crate::engine::{Code, Host, Job, LoadedCode, RunResult};
+use crate::engine::{Callable, Host, ScriptInvocation, LoadedLibrary, RunResult};
 use crate::libraries::{FunctionSpec, Library};
 use environment::StateKind;
 use foldhash::HashMap;
 use lua::{Root, Value};
-use reach::KeyReach;
+use key_access::KeyAccessScope;
 use state::State;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -142,7 +142,7 @@ impl Interpreter {
     }
 
     /// Drops the compiled code of scripts and libraries that have been removed.
-    pub(crate) fn catch_up(&mut self, scripts: &Scripts) {
+    pub(crate) fn catch_up(&mut self, scripts: &ScriptingState) {
         let scripts_epoch = scripts.cache.epoch();
         let libraries_epoch = scripts.libraries.epoch();
         if scripts_epoch != self.scripts_epoch {
@@ -184,12 +184,12 @@ impl Interpreter {
         let scripts = self.for_scripts();
         let chunk = scripts.function(script)?;
         let proven = scripts.state.reach(chunk, std::iter::empty());
-        script.reach.get_or_init(|| proven.map_or(KeyReach::Everything, |reach| reach[0]));
+        script.reach.get_or_init(|| proven.map_or(KeyAccessScope::Everything, |reach| reach[0]));
         Ok(())
     }
 
     /// Runs a library's code and returns the functions that it registers.
-    pub fn load(&mut self, code: &[u8], timeout_ms: Option<u64>) -> Result<LoadedCode, ErrorText> {
+    pub fn load(&mut self, code: &[u8], timeout_ms: Option<u64>) -> Result<LoadedLibrary, ErrorText> {
         let loader = self.for_functions();
         let chunk = loader.compile(code)?;
         let mut functions = loader.load(&chunk, timeout_ms.map(Duration::from_millis))?;
@@ -197,19 +197,19 @@ impl Interpreter {
         let proven = loader.state.reach(chunk.get(), functions.iter().map(|(_, function)| function));
         for ((spec, _), reach) in functions.iter_mut().zip(proven.unwrap_or_default()) {
             // A stateful library may have stored a key name from an earlier call, so it can access undeclared keys.
-            spec.reach = if keeps_state { reach.max(KeyReach::NamedKeys) } else { reach };
+            spec.reach = if keeps_state { reach.max(KeyAccessScope::NamedKeys) } else { reach };
         }
-        Ok(LoadedCode { functions: functions.into_iter().map(|(spec, _)| spec).collect(), keeps_state })
+        Ok(LoadedLibrary { functions: functions.into_iter().map(|(spec, _)| spec).collect(), keeps_state })
     }
 
     /// Runs a script or function.
-    pub fn run(&mut self, common: &Scripts, host: &mut dyn Host, job: &Job<'_>) -> RunResult {
+    pub fn run(&mut self, common: &ScriptingState, host: &mut dyn Host, job: &ScriptInvocation<'_>) -> RunResult {
         let (function, state, cjson) = match job.code {
-            Code::Script(script) => {
+            Callable::Script(script) => {
                 let scripts = self.for_scripts();
                 (scripts.function(script), &mut scripts.state, &common.cjson_of_scripts)
             }
-            Code::Function(library, name) => {
+            Callable::Function(library, name) => {
                 let functions = self.for_functions();
                 (functions.function(library, name), &mut functions.state, &common.cjson_of_functions)
             }

@@ -9,7 +9,7 @@ use config::Identity;
 use keyspace::types::number::append_double;
 use lua::extensions::set_text;
 use lua::number::to_integer;
-use lua::{Error, Lua, Result, Table, Value, View};
+use lua::{Error, Lua, Result, Table, Value, ValueView};
 use os::{identity, log};
 use protocol::{ArgVec, Argv, Resp};
 use sha1::{Digest, Sha1};
@@ -182,7 +182,7 @@ fn acl_check_cmd(lua: &mut Lua) -> Result<usize> {
 /// Applies `make` to the single string argument. Returns an error table for any other arguments.
 fn reply_table(lua: &mut Lua, make: fn(&mut Lua, lua::Str) -> Result<Table>) -> Result<usize> {
     let table = match (lua.arg_count(), lua.arg(1).view()) {
-        (1, View::Str(text)) => make(lua, text)?,
+        (1, ValueView::Str(text)) => make(lua, text)?,
         _ => errors::table(lua, b"wrong number or type of arguments")?,
     };
     lua.return_value(table)

@@ -2,7 +2,7 @@
 
 use super::errors::raise;
 use super::state::{NativeContext, check_size};
-use crate::KeyReach;
+use crate::KeyAccessScope;
 use crate::flags::{ScriptFlags, check_name};
 use crate::libraries::FunctionSpec;
 use foldhash::HashSet;
@@ -11,7 +11,7 @@ use os::clock;
 use std::time::Instant;
 
 /// A library that is being loaded.
-pub(super) struct LibraryLoad {
+pub(super) struct PendingLibrary {
     pub functions: Vec<(FunctionSpec, Root)>,
     names: HashSet<Vec<u8>>,
     /// The size of `functions` and `names`, which the Lua state does not account for.
@@ -19,9 +19,9 @@ pub(super) struct LibraryLoad {
     deadline: Option<Instant>,
 }
 
-impl LibraryLoad {
-    pub(super) fn new(deadline: Option<Instant>) -> LibraryLoad {
-        LibraryLoad { functions: Vec::new(), names: HashSet::default(), bytes: 0, deadline }
+impl PendingLibrary {
+    pub(super) fn new(deadline: Option<Instant>) -> PendingLibrary {
+        PendingLibrary { functions: Vec::new(), names: HashSet::default(), bytes: 0, deadline }
     }
 
     pub(super) fn is_late(&self) -> bool {
@@ -70,7 +70,7 @@ fn positional_arguments(lua: &mut Lua) -> Result<(FunctionSpec, Function)> {
     let callback =
         function_of(lua, lua.arg(2), "second argument to redis.register_function must be a function")?;
     Ok((
-        FunctionSpec { name, description: None, flags: ScriptFlags::empty(), reach: KeyReach::Everything },
+        FunctionSpec { name, description: None, flags: ScriptFlags::empty(), reach: KeyAccessScope::Everything },
         callback,
     ))
 }
@@ -108,7 +108,7 @@ fn named_arguments(lua: &mut Lua) -> Result<(FunctionSpec, Function)> {
     let name = name.ok_or_else(|| raise(lua, "redis.register_function must get a function name argument"))?;
     let callback =
         callback.ok_or_else(|| raise(lua, "redis.register_function must get a callback argument"))?;
-    Ok((FunctionSpec { name, description, flags, reach: KeyReach::Everything }, callback))
+    Ok((FunctionSpec { name, description, flags, reach: KeyAccessScope::Everything }, callback))
 }
 
 fn function_flags(lua: &mut Lua, list: Table) -> Result<ScriptFlags> {

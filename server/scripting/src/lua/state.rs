@@ -2,10 +2,10 @@
 
 use super::environment::{self, StateKind};
 use super::errors::{self, ErrorTable, SourceLocation};
-use super::register::LibraryLoad;
+use super::register::PendingLibrary;
 use super::{ErrorText, debug, to_reply};
-use crate::KeyReach;
-use crate::engine::{Code, Host, Job, RunResult, TickResult};
+use crate::KeyAccessScope;
+use crate::engine::{Callable, Host, ScriptInvocation, RunResult, TickResult};
 use crate::libraries::FunctionSpec;
 use config::Identity;
 use lua::{Error, Lua, Result, Root, Str, StringHash, Table, Value, extensions};
@@ -95,7 +95,7 @@ pub(super) struct NativeContext {
     /// The buffer for the arguments of commands.
     pub argv: RefCell<ArgVec>,
     /// The library that is being loaded, if any.
-    pub loading: RefCell<Option<LibraryLoad>>,
+    pub loading: RefCell<Option<PendingLibrary>>,
     /// Whether a garbage collection is in progress between runs. The poll callback must not abort that collection.
     is_tidying: Cell<bool>,
     memory: RefCell<MemoryCharge>,
@@ -151,7 +151,7 @@ impl State {
             // Keep the Lua memory counter current, so that other threads do not evict keys because of this script's
             // memory.
             polled.count_memory(used_bytes);
-            if polled.loading.borrow().as_ref().is_some_and(LibraryLoad::is_late) {
+            if polled.loading.borrow().as_ref().is_some_and(PendingLibrary::is_late) {
                 return Err(Error::Interrupted);
             }
             if polled.is_tidying.get() {
@@ -184,10 +184,10 @@ impl State {
         &self,
         chunk: Value,
         functions: impl Iterator<Item = &'a Root>,
-    ) -> Option<Vec<KeyReach>> {
+    ) -> Option<Vec<KeyAccessScope>> {
         let functions: Vec<_> =
             functions.map(|function| function.get().as_function()).collect::<Option<_>>()?;
-        self.lua.rate_calls(chunk.as_function()?, &functions, KeyReach::of_call)
+        self.lua.rate_calls(chunk.as_function()?, &functions, KeyAccessScope::of_call)
     }
 
     /// Frees all garbage. Requires: no script is running.
@@ -229,7 +229,7 @@ impl State {
         self.show_globals(self.loading_fields);
         self.shared
             .loading
-            .replace(Some(LibraryLoad::new(timeout.map(|timeout| clock::monotonic() + timeout))));
+            .replace(Some(PendingLibrary::new(timeout.map(|timeout| clock::monotonic() + timeout))));
         let mark = self.lua.mark();
         let result = self.lua.call(code, &[]).map_err(|error| {
             match ErrorTable::of(&mut self.lua, &self.shared.names, error) {
@@ -252,7 +252,7 @@ impl State {
     }
 
     /// Runs a script or function, and writes its reply.
-    pub(super) fn run(&mut self, host: &mut dyn Host, function: Value, job: &Job<'_>) -> RunResult {
+    pub(super) fn run(&mut self, host: &mut dyn Host, function: Value, job: &ScriptInvocation<'_>) -> RunResult {
         let is_debugged = host.debugger().is_some();
         if is_debugged {
             debug::begin(&mut self.lua, &self.shared, self.globals);
@@ -269,7 +269,7 @@ impl State {
         };
         self.lua.unwind(mark);
         self.lua.set_globals(self.globals);
-        if let Code::Script(_) = job.code {
+        if let Callable::Script(_) = job.code {
             // Clear KEYS and ARGV. This can fail only if they were never set, in which case there is nothing to clear.
             let _ = self.set_arguments(Value::NIL, Value::NIL);
         }
@@ -279,10 +279,10 @@ impl State {
         ended
     }
 
-    fn call(&mut self, function: Value, job: &Job<'_>) -> Result<Value> {
+    fn call(&mut self, function: Value, job: &ScriptInvocation<'_>) -> Result<Value> {
         let keys = self.list(job.keys)?;
         let args = self.list(job.args)?;
-        let (Code::Script(_), Some(script)) = (job.code, function.as_function()) else {
+        let (Callable::Script(_), Some(script)) = (job.code, function.as_function()) else {
             return self.lua.call(function, &[keys, args]);
         };
         self.set_arguments(keys, args)?;

@@ -8,7 +8,7 @@ use super::state::{InternedNames, check_size, tick};
 use crate::engine::Host;
 use keyspace::types::number::append_double;
 use lua::number::to_integer;
-use lua::{Error, Lua, Result, Str, Table, Value, View};
+use lua::{Error, Lua, Result, Str, Table, Value, ValueView};
 use protocol::{ReplyError, Resp};
 
 /// The maximum nesting of tables.
@@ -78,12 +78,12 @@ impl<'a> Writer<'a> {
             _ if depth > DEPTH_MAX => {
                 self.host.writer().error(&ReplyError::fixed("ERR reached lua stack limit"))
             }
-            View::Str(text) => return self.string(self.lua.bytes(text)),
-            View::Number(n) => self.host.writer().integer(to_integer(n)),
+            ValueView::Str(text) => return self.string(self.lua.bytes(text)),
+            ValueView::Number(n) => self.host.writer().integer(to_integer(n)),
             // The protocol version that the script has set decides how booleans are written.
-            View::Bool(is_true) if self.host.resp() == Resp::V3 => self.host.writer().boolean(is_true),
-            View::Bool(true) => self.host.writer().integer(1),
-            View::Table(table) => return self.table(table, depth + 1),
+            ValueView::Bool(is_true) if self.host.resp() == Resp::V3 => self.host.writer().boolean(is_true),
+            ValueView::Bool(true) => self.host.writer().integer(1),
+            ValueView::Table(table) => return self.table(table, depth + 1),
             _ => self.host.writer().null(),
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! The events and actions of the state machine.
 
 use crate::address::Address;
-use crate::hosts::Hosts;
+use crate::hosts::HostCache;
 use crate::timing::Timing;
 use protocol::link::{CloseKind, EndpointsDigest};
 
@@ -13,7 +13,7 @@ pub struct Cx<'a> {
     /// Unix time. Used to detect clock changes, and as the minimum epoch for SENTINEL FAILOVER … TO.
     pub unix_ms: i64,
     pub timing: &'a Timing,
-    pub hosts: &'a Hosts,
+    pub hosts: &'a HostCache,
     pub rng: &'a mut fastrand::Rng,
     /// The actions are appended here. The caller must carry them out in this order.
     pub out: &'a mut Vec<Action>,

@@ -14,10 +14,10 @@
 //! On entering `ReconfigureReplicas`, the new master is announced, and the failover can no longer be aborted.
 
 use super::Shared;
-use super::early;
+use super::fast_failover;
 use super::election::MAX_RETRY_DELAY_MS;
 use super::event::{Action, Cx, LogLevel};
-use super::instance::{Master, Reconfiguration, Replica, Server};
+use super::instance::{Master, ReconfigState, Replica, Server};
 use super::link::ExpectedReply;
 use super::profile::{EventSubject, MasterProfile};
 use crate::address::Address;
@@ -65,7 +65,7 @@ impl Stage {
 pub(crate) enum FailoverKind {
     /// The master is down.
     Automatic,
-    /// A fast failover: the master has exited, or has restarted with missing data or the wrong role. See [`early`].
+    /// A fast failover: the master has exited, or has restarted with missing data or the wrong role. See [`fast_failover`].
     Early,
     /// SENTINEL FAILOVER: no votes are needed.
     Forced,
@@ -166,11 +166,11 @@ impl Master {
         let since_ms = failover.stage_since_ms;
         let leader = self.find_leader(cx, shared, epoch);
         if kind == FailoverKind::Early {
-            let is_over = self.early_successor(cx).is_none() || cx.steady_ms - since_ms > early::ELECTION_MS;
+            let is_over = self.early_successor(cx).is_none() || cx.steady_ms - since_ms > fast_failover::ELECTION_MS;
             if is_over || self.is_vote_split(shared, epoch) {
                 let delay_ms = self.retry_delay_ms(cx, shared, epoch);
                 let has_winner = leader.is_some_and(|leader| leader != shared.my_id);
-                let pause_ms = if has_winner { early::VOTE_BINDS_MS } else { 0 };
+                let pause_ms = if has_winner { fast_failover::VOTE_BINDS_MS } else { 0 };
                 self.next_election_ms = self.next_election_ms.max(Some(cx.steady_ms + pause_ms + delay_ms));
                 return self.abort_failover(cx, "-failover-abort-not-elected");
             }
@@ -343,7 +343,7 @@ impl Master {
             FailoverKind::Coordinated => HANDOVER_MS + 1000,
             // Use a shorter timeout, because the master may have restarted, and pauses writes until the failover ends.
             FailoverKind::Early => {
-                options.failover_timeout_ms.min(options.down_after_ms.max(early::VOTE_BINDS_MS))
+                options.failover_timeout_ms.min(options.down_after_ms.max(fast_failover::VOTE_BINDS_MS))
             }
             FailoverKind::Automatic | FailoverKind::Forced => options.failover_timeout_ms,
         };
@@ -389,23 +389,23 @@ impl Master {
     fn reconfigure_replicas(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, new: &Address) {
         let now_ms = cx.steady_ms;
         let is_busy = |replica: &Replica| {
-            matches!(replica.reconfiguration, Reconfiguration::Sent { .. } | Reconfiguration::InProgress)
+            matches!(replica.reconfiguration, ReconfigState::Sent { .. } | ReconfigState::InProgress)
         };
         let mut busy = self.replicas.values().filter(|replica| is_busy(replica)).count() as i64;
         for (address, replica) in self.replicas.iter_mut().filter(|(address, _)| *address != new) {
             let subject = EventSubject::Replica(address);
             match replica.reconfiguration {
-                Reconfiguration::Sent { at_ms } if now_ms - at_ms > cx.timing.reconfiguration_ms => {
+                ReconfigState::Sent { at_ms } if now_ms - at_ms > cx.timing.reconfiguration_ms => {
                     self.profile.notice(cx, "-slave-reconf-sent-timeout", subject);
-                    replica.reconfiguration = Reconfiguration::Done;
+                    replica.reconfiguration = ReconfigState::Done;
                     busy -= 1;
                 }
-                Reconfiguration::NotStarted if busy < self.profile.options.parallel_syncs => {
+                ReconfigState::NotStarted if busy < self.profile.options.parallel_syncs => {
                     let connected = replica.server.link.is_connected();
                     if connected && replica.server.send_replicaof(cx, &self.profile, Some(new)) {
                         replica.server.request_info(cx, self.profile.options.command("INFO"));
                         self.profile.notice(cx, "+slave-reconf-sent", subject);
-                        replica.reconfiguration = Reconfiguration::Sent { at_ms: now_ms };
+                        replica.reconfiguration = ReconfigState::Sent { at_ms: now_ms };
                         busy += 1;
                     }
                 }
@@ -418,7 +418,7 @@ impl Master {
     fn finish_failover_if_possible(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, new: &Address) {
         let Some(failover) = &self.failover else { return };
         let is_finished = |replica: &Replica| {
-            replica.reconfiguration == Reconfiguration::Done || replica.server.down.is_down
+            replica.reconfiguration == ReconfigState::Done || replica.server.down.is_down
         };
         let finished = self
             .replicas
@@ -446,7 +446,7 @@ impl Master {
     /// Points all remaining replicas to the new master in parallel, without waiting for the result.
     fn reconfigure_the_rest(&mut self, cx: &mut Cx<'_>, new: &Address) {
         for (address, replica) in self.replicas.iter_mut().filter(|(address, _)| *address != new) {
-            let not_started = replica.reconfiguration == Reconfiguration::NotStarted;
+            let not_started = replica.reconfiguration == ReconfigState::NotStarted;
             if not_started && replica.server.send_replicaof(cx, &self.profile, Some(new)) {
                 self.profile.notice(cx, "+slave-reconf-sent-be", EventSubject::Replica(address));
             }

@@ -15,7 +15,7 @@ pub struct SimulatedFailures {
 
 /// The error returned when `resolve-hostnames` cannot be disabled because a master's host name is unresolved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct UnresolvedMaster;
+pub struct UnresolvedMasterError;
 
 impl Machine {
     pub fn options(&self) -> &GlobalOptions {
@@ -23,10 +23,10 @@ impl Machine {
     }
 
     /// SENTINEL CONFIG SET. Reconnects to the other Sentinels if the username or password has changed.
-    pub fn set_options(&mut self, cx: &mut Cx<'_>, options: GlobalOptions) -> Result<(), UnresolvedMaster> {
+    pub fn set_options(&mut self, cx: &mut Cx<'_>, options: GlobalOptions) -> Result<(), UnresolvedMasterError> {
         let start = cx.out.len();
         if !options.resolve_hostnames && !self.replace_names(cx) {
-            return Err(UnresolvedMaster);
+            return Err(UnresolvedMasterError);
         }
         let credentials =
             |options: &GlobalOptions| (options.sentinel_user.clone(), options.sentinel_pass.clone());

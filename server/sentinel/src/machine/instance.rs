@@ -1,6 +1,6 @@
 //! The state that a Sentinel keeps for masters, replicas and other Sentinels.
 
-use super::early::{FastFailoverReason, MasterPosition};
+use super::fast_failover::{FastFailoverReason, MasterPosition};
 use super::event::{Cx, LogLevel};
 use super::failover::Failover;
 use super::link::Link;
@@ -134,7 +134,7 @@ impl Server {
 
 /// A replica's progress in switching to the new master during a failover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Reconfiguration {
+pub(super) enum ReconfigState {
     NotStarted,
     /// SLAVEOF was sent at this time.
     Sent {
@@ -161,7 +161,7 @@ pub(super) struct Replica {
     pub synced_ms: Option<i64>,
     /// When this server last served as the master, unless it has synced as a replica since.
     pub served_ms: Option<i64>,
-    pub reconfiguration: Reconfiguration,
+    pub reconfiguration: ReconfigState,
 }
 
 impl Replica {
@@ -177,7 +177,7 @@ impl Replica {
             master_link_down_ms: 0,
             synced_ms: None,
             served_ms: None,
-            reconfiguration: Reconfiguration::NotStarted,
+            reconfiguration: ReconfigState::NotStarted,
         }
     }
 
@@ -270,7 +270,7 @@ pub(super) struct Master {
     /// The warning about too many Sentinels has been logged.
     pub is_full: bool,
     pub failover: Option<Failover>,
-    pub failovers: super::Failovers,
+    pub failovers: super::FailoverStats,
     /// When the last failover was started, either by this Sentinel or by a candidate that it voted for.
     pub failover_started_ms: Option<i64>,
     /// The earliest time at which this Sentinel may start another election, for example after a split vote.

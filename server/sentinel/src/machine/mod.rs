@@ -16,12 +16,12 @@
 //!       ▲ ◀──────────────── valid reply ────────────────┘ ▲ ◀── fewer agree ────────────┘
 //! ```
 //!
-//! [`failover`] describes the stages of a failover, and [`early`] the conditions for a fast failover.
+//! [`failover`] describes the stages of a failover, and [`fast_failover`] the conditions for a fast failover.
 //!
 //! **Invariant:** the same events in the same order cause the same actions.
 
-mod copies;
-mod early;
+mod newest_data;
+mod fast_failover;
 mod election;
 mod event;
 mod failover;
@@ -34,7 +34,7 @@ mod monitor;
 mod names;
 mod operator;
 mod profile;
-mod refusals;
+mod error_log;
 mod report;
 mod selection;
 mod set;
@@ -44,11 +44,11 @@ mod summary;
 mod views;
 
 pub use event::{Action, Cx, Event, LinkId, LinkPurpose, LogLevel, Reply};
-pub use global::{SimulatedFailures, UnresolvedMaster};
+pub use global::{SimulatedFailures, UnresolvedMasterError};
 pub use operator::{CommandError, MasterDownReply};
 pub use set::SetError;
-pub use summary::{Failovers, LastFailover, MasterSummary, Summary};
-pub use views::{CachedInfo, Fields, QuorumCheck};
+pub use summary::{FailoverStats, LastFailover, MasterSummary, Summary};
+pub use views::{CachedInfo, InstanceFields, QuorumCheck};
 
 use crate::address::Address;
 use crate::hello::Hello;

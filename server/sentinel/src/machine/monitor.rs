@@ -1,7 +1,7 @@
 //! Periodic work: reconnecting, sending PING, INFO and hello messages, and detecting instances that are down.
 
-use super::copies::WaitReason;
-use super::early::VOTE_BINDS_MS;
+use super::newest_data::WaitReason;
+use super::fast_failover::VOTE_BINDS_MS;
 use super::event::{Action, Cx, LinkId, LinkPurpose, LogLevel};
 use super::failover::{Failover, Stage};
 use super::instance::{Master, Server};

@@ -2,10 +2,10 @@
 
 use super::event::{Cx, LinkId, LogLevel, Reply};
 use super::failover::{Failover, Stage};
-use super::instance::{Master, Reconfiguration, Replica, Vote};
+use super::instance::{Master, ReconfigState, Replica, Vote};
 use super::link::ExpectedReply;
 use super::profile::EventSubject;
-use super::refusals::first_error;
+use super::error_log::first_error;
 use super::{Action, LinkOwner, Machine, Shared};
 use crate::address::Address;
 use crate::info::{Info, Role};
@@ -283,13 +283,13 @@ impl Master {
         let Some(new_master) = self.failover.as_ref().and_then(Failover::new_master) else { return };
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let subject = EventSubject::Replica(address);
-        let is_sent = matches!(replica.reconfiguration, Reconfiguration::Sent { .. });
+        let is_sent = matches!(replica.reconfiguration, ReconfigState::Sent { .. });
         if is_sent && replica.follows(cx, new_master) {
-            replica.reconfiguration = Reconfiguration::InProgress;
+            replica.reconfiguration = ReconfigState::InProgress;
             self.profile.notice(cx, "+slave-reconf-inprog", subject);
         }
-        if replica.reconfiguration == Reconfiguration::InProgress && replica.master_link_up {
-            replica.reconfiguration = Reconfiguration::Done;
+        if replica.reconfiguration == ReconfigState::InProgress && replica.master_link_up {
+            replica.reconfiguration = ReconfigState::Done;
             self.profile.notice(cx, "+slave-reconf-done", subject);
         }
     }

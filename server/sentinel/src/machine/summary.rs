@@ -31,12 +31,12 @@ pub struct MasterSummary {
     pub failover_timeout_ms: i64,
     pub parallel_syncs: i64,
     pub config_epoch: Epoch,
-    pub failovers: Failovers,
+    pub failovers: FailoverStats,
 }
 
 /// Statistics for one master's failovers, whether this Sentinel led or only observed them.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Failovers {
+pub struct FailoverStats {
     pub count: u64,
     pub total_ms: i64,
     pub last: Option<LastFailover>,
@@ -49,7 +49,7 @@ pub struct LastFailover {
     pub ended_unix_ms: i64,
 }
 
-impl Failovers {
+impl FailoverStats {
     pub(super) fn add(&mut self, took_ms: i64, ended_unix_ms: i64) {
         self.count += 1;
         self.total_ms += took_ms;

@@ -1,12 +1,12 @@
 //! Tests of one Sentinel. The test answers for all other instances.
 
 mod conf_file;
-mod early;
+mod fast_failover;
 mod handover;
 mod names;
 
 use super::*;
-use crate::hosts::Hosts;
+use crate::hosts::HostCache;
 use crate::notice::{Notice, RoleVerdict};
 use crate::settings::MasterOptions;
 use crate::timing::Timing;
@@ -32,7 +32,7 @@ enum Votes {
 struct Bench {
     machine: Machine,
     rng: fastrand::Rng,
-    hosts: Hosts,
+    hosts: HostCache,
     steady_ms: i64,
     unix_ms: i64,
     links: BTreeMap<LinkId, Address>,
@@ -78,7 +78,7 @@ impl Bench {
         }
         let conf = Conf { my_id: Some(SELF.to_owned()), masters: vec![master], ..Conf::default() };
         let (mut rng, mut out) = (fastrand::Rng::with_seed(1), Vec::new());
-        let (timing, hosts) = (Timing::default(), Hosts::default());
+        let (timing, hosts) = (Timing::default(), HostCache::default());
         let (steady_ms, unix_ms) = (0, 1_000_000);
         let mut cx = Cx { steady_ms, unix_ms, timing: &timing, hosts: &hosts, rng: &mut rng, out: &mut out };
         let machine = Machine::new(&mut cx, conf, 26379, None);

@@ -2,7 +2,7 @@
 
 use super::event::Cx;
 use super::failover::{Failover, FailoverKind, Stage};
-use super::instance::{DownState, Master, PeerOpinion, Reconfiguration, Replica, Server};
+use super::instance::{DownState, Master, PeerOpinion, ReconfigState, Replica, Server};
 use super::link::Link;
 use super::{CommandError, Machine, Peer};
 use crate::address::Address;
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// The fields that describe an instance, in the same order as in Redis. All values are bulk strings.
-pub type Fields = Vec<(&'static str, String)>;
+pub type InstanceFields = Vec<(&'static str, String)>;
 
 /// The reply to SENTINEL CKQUORUM. `Display` produces the reply text, without the leading `+` or `-`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,24 +56,24 @@ impl fmt::Display for QuorumCheck {
 
 impl Machine {
     /// SENTINEL MASTERS.
-    pub fn masters_view(&self, cx: &Cx<'_>) -> Vec<Fields> {
+    pub fn masters_view(&self, cx: &Cx<'_>) -> Vec<InstanceFields> {
         self.masters.values().map(|master| master.view(cx)).collect()
     }
 
     /// SENTINEL MASTER.
-    pub fn master_view(&self, cx: &Cx<'_>, name: &str) -> Result<Fields, CommandError> {
+    pub fn master_view(&self, cx: &Cx<'_>, name: &str) -> Result<InstanceFields, CommandError> {
         self.masters.get(name).map(|master| master.view(cx)).ok_or(CommandError::UnknownMaster)
     }
 
     /// SENTINEL REPLICAS. Replicas with `replica-announced no` are not listed.
-    pub fn replicas_view(&self, cx: &Cx<'_>, name: &str) -> Result<Vec<Fields>, CommandError> {
+    pub fn replicas_view(&self, cx: &Cx<'_>, name: &str) -> Result<Vec<InstanceFields>, CommandError> {
         let master = self.masters.get(name).ok_or(CommandError::UnknownMaster)?;
         let announced = master.replicas.iter().filter(|(_, replica)| replica.announced);
         Ok(announced.map(|(address, replica)| master.replica_view(cx, address, replica)).collect())
     }
 
     /// SENTINEL SENTINELS.
-    pub fn sentinels_view(&self, cx: &Cx<'_>, name: &str) -> Result<Vec<Fields>, CommandError> {
+    pub fn sentinels_view(&self, cx: &Cx<'_>, name: &str) -> Result<Vec<InstanceFields>, CommandError> {
         let master = self.masters.get(name).ok_or(CommandError::UnknownMaster)?;
         let view = |(id, watcher): (&String, &PeerOpinion)| {
             let peer = self.shared.peers.get(id)?;
@@ -128,7 +128,7 @@ pub struct CachedInfo {
 /// Builds the field list that describes an instance.
 struct FieldsBuilder {
     now_ms: i64,
-    fields: Fields,
+    fields: InstanceFields,
 }
 
 impl FieldsBuilder {
@@ -194,7 +194,7 @@ impl Master {
         }
     }
 
-    fn view(&self, cx: &Cx<'_>) -> Fields {
+    fn view(&self, cx: &Cx<'_>) -> InstanceFields {
         let Master { profile, failover, .. } = self;
         let options = &profile.options;
         let server = self.current_server();
@@ -236,7 +236,7 @@ impl Master {
         view.fields
     }
 
-    fn replica_view(&self, cx: &Cx<'_>, address: &Address, replica: &Replica) -> Fields {
+    fn replica_view(&self, cx: &Cx<'_>, address: &Address, replica: &Replica) -> InstanceFields {
         let server = &replica.server;
         let name = Address::new(cx.hosts.shown(&address.host), address.port).to_string();
         let is_promoted = self.failover.as_ref().and_then(Failover::promoted) == Some(address);
@@ -246,9 +246,9 @@ impl Master {
             (true, "slave"),
             (!server.link.is_connected(), "disconnected"),
             (is_promoted, "promoted"),
-            (matches!(progress, Reconfiguration::Sent { .. }), "reconf_sent"),
-            (progress == Reconfiguration::InProgress, "reconf_inprog"),
-            (progress == Reconfiguration::Done, "reconf_done"),
+            (matches!(progress, ReconfigState::Sent { .. }), "reconf_sent"),
+            (progress == ReconfigState::InProgress, "reconf_inprog"),
+            (progress == ReconfigState::Done, "reconf_done"),
             (server.script_killed, "script_kill_sent"),
         ];
         let run_id = server.run_id.as_deref().unwrap_or_default();
@@ -275,7 +275,7 @@ impl Master {
         watcher: &PeerOpinion,
         peer: &Peer,
         users: usize,
-    ) -> Fields {
+    ) -> InstanceFields {
         let flags = [
             (watcher.down.is_down, "s_down"),
             (true, "sentinel"),

@@ -6,7 +6,7 @@ use super::network::{Network, Proxy};
 use super::replication::Clients;
 use super::server::{Dir, Link, Server};
 use crate::{
-    Action, Address, Conf, Cx, Event, Hello, Hosts, LinkId, LinkPurpose, Machine, MasterConf, MasterOptions,
+    Action, Address, Conf, Cx, Event, Hello, HostCache, LinkId, LinkPurpose, Machine, MasterConf, MasterOptions,
     Notice, Reply, Timing,
 };
 use protocol::link::{CloseKind, EndpointsDigest};
@@ -170,7 +170,7 @@ impl World {
         }
         for host in servers..servers + sentinels {
             let mut rng = world.rng.fork();
-            let (timing, hosts) = (Timing::default(), Hosts::default());
+            let (timing, hosts) = (Timing::default(), HostCache::default());
             let mut out = Vec::new();
             let (steady_ms, unix_ms) = (START_MS, START_MS);
             let mut cx =
@@ -304,7 +304,7 @@ impl World {
         let Process::Sentinel(sentinel) = &mut self.nodes[host].process else {
             panic!("host {host} is not a Sentinel");
         };
-        let (timing, hosts) = (Timing::default(), Hosts::default());
+        let (timing, hosts) = (Timing::default(), HostCache::default());
         let mut out = Vec::new();
         let unix_ms = self.now_ms + sentinel.clock_error_ms;
         let (steady_ms, rng) = (self.now_ms, &mut sentinel.rng);

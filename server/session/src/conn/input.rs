@@ -6,7 +6,7 @@ use os::Socket;
 use protocol::request::RequestParser;
 use std::io::{self, Read};
 use std::mem;
-use transport::Received;
+use transport::ReadOutcome;
 
 /// Maximum number of bytes to read past the end of a large argument. Another large argument often follows, and leaving
 /// most of it in the socket lets [`Conn::receive_large`] read it without a copy.
@@ -18,7 +18,7 @@ impl Conn {
 
     /// Reads from the socket directly into a partially received large argument. Returns `None` if a direct read is not
     /// possible, for example with TLS.
-    pub fn receive_large(&mut self) -> Option<io::Result<Received>> {
+    pub fn receive_large(&mut self) -> Option<io::Result<ReadOutcome>> {
         let large = self.large.as_mut()?;
         match &self.socket {
             Socket::Tcp(stream) => large.read_from(stream),
@@ -29,7 +29,7 @@ impl Conn {
 
     /// Reads from the socket into `buffer`.
     #[inline]
-    pub fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
+    pub fn receive(&mut self, buffer: &mut [u8]) -> io::Result<ReadOutcome> {
         let mut len = buffer.len();
         if let Some(missing) = self.large.as_ref().and_then(|large| large.missing_at(self.input.len()))
             && !matches!(self.socket, Socket::Tls(..))

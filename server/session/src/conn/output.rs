@@ -4,7 +4,7 @@
 use super::{Conn, REPLIES_BYTES};
 use crate::output::REUSED_BYTES_MAX;
 use crate::uncommitted::UncommittedOutput;
-use crate::{Output, Session, Ticket};
+use crate::{OutputBuffer, Session, CommitTicket};
 use config::BufferLimit;
 use os::write_some;
 use protocol::{Reply, ReplyError};
@@ -12,20 +12,20 @@ use std::io::{self, Write};
 use std::mem;
 
 impl Conn {
-    reader!(output: &Output);
+    reader!(output: &OutputBuffer);
     reader!(held_until: u64);
     reader!(uncommitted: &UncommittedOutput);
 
     /// Returns the output buffer, for appending. Only the connection sends from it.
     #[inline]
-    pub fn output_mut(&mut self) -> &mut Output {
+    pub fn output_mut(&mut self) -> &mut OutputBuffer {
         self.session.has_queued_output = true;
         &mut self.output
     }
 
     /// Calls `append` with both the session and the output buffer, to queue a message that depends on session state.
     #[inline]
-    pub fn push(&mut self, append: impl FnOnce(&mut Session, &mut Output)) {
+    pub fn push(&mut self, append: impl FnOnce(&mut Session, &mut OutputBuffer)) {
         append(&mut self.session, &mut self.output);
     }
 
@@ -54,13 +54,13 @@ impl Conn {
     }
 
     /// Holds the output beyond the first `free_bytes` until `ticket` is committed.
-    pub fn hold_for_commit(&mut self, free_bytes: usize, ticket: Ticket) {
+    pub fn hold_for_commit(&mut self, free_bytes: usize, ticket: CommitTicket) {
         self.uncommitted.hold(free_bytes, ticket);
     }
 
     /// Takes the session's ticket. The caller must hold the new replies until it is committed.
     #[inline]
-    pub fn take_ticket(&mut self) -> Ticket {
+    pub fn take_ticket(&mut self) -> CommitTicket {
         mem::take(&mut self.session.ticket)
     }
 
@@ -76,7 +76,7 @@ impl Conn {
         // Writing to a `Vec` cannot fail.
         let _ = self.output.write_to(&mut kept, self.uncommitted.free_bytes());
         Reply::new(&mut kept, self.session.resp).error(&ReplyError::UNCOMMITTED);
-        (self.output, self.uncommitted) = (Output::from((kept, 0)), UncommittedOutput::default());
+        (self.output, self.uncommitted) = (OutputBuffer::from((kept, 0)), UncommittedOutput::default());
         self.session.close_after_reply();
     }
 
@@ -120,7 +120,7 @@ impl Conn {
             replies.clear();
         } else {
             // An oversized buffer is not reused, so take it over instead of copying the unsent part.
-            self.output = Output::from((mem::replace(replies, Vec::with_capacity(REPLIES_BYTES)), written));
+            self.output = OutputBuffer::from((mem::replace(replies, Vec::with_capacity(REPLIES_BYTES)), written));
         }
         Ok(written)
     }
@@ -132,7 +132,7 @@ impl Conn {
     }
 
     /// Writes as much output as the socket accepts. Only for a client that is becoming a replica, before its
-    /// [`Feed`](crate::Feed) takes over the socket.
+    /// [`ReplicaFeed`](crate::ReplicaFeed) takes over the socket.
     pub fn flush(&mut self) -> io::Result<usize> {
         self.socket.flush()?;
         self.output.write_to(&mut self.socket, usize::MAX)

@@ -3,12 +3,12 @@
 //! The `store` crate holds the reverse mapping, from keys and channels to clients, and keeps the two in sync.
 
 use super::{Session, SessionFlags, Waiter};
-use crate::{Multi, SubscriptionKind, Subscriptions, TrackingOptions};
+use crate::{MultiState, SubscriptionKind, Subscriptions, TrackingOptions};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Session {
-    reader!(multi: Option<&Multi>);
+    reader!(multi: Option<&MultiState>);
     reader!(watched: &[(usize, Box<[u8]>)]);
     reader!(subscriptions: Option<&Subscriptions>);
     reader!(tracking: Option<&TrackingOptions>);
@@ -16,12 +16,12 @@ impl Session {
 
     #[inline]
     pub fn begin_multi(&mut self) {
-        self.multi = Some(Multi::begin());
+        self.multi = Some(MultiState::begin());
     }
 
     /// Returns the transaction, unless its EXEC is certain to fail.
     #[inline]
-    pub fn viable_multi(&mut self) -> Option<&mut Multi> {
+    pub fn viable_multi(&mut self) -> Option<&mut MultiState> {
         let is_broken = self.is_watch_broken();
         self.multi.as_deref_mut().filter(|multi| !multi.aborted && !is_broken)
     }
@@ -34,12 +34,12 @@ impl Session {
     }
 
     #[inline]
-    pub fn take_multi(&mut self) -> Option<Box<Multi>> {
+    pub fn take_multi(&mut self) -> Option<Box<MultiState>> {
         self.multi.take()
     }
 
     /// Restores a transaction whose EXEC must be retried.
-    pub fn retry_multi(&mut self, multi: Box<Multi>) {
+    pub fn retry_multi(&mut self, multi: Box<MultiState>) {
         self.multi = Some(multi);
     }
 

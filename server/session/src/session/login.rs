@@ -29,7 +29,7 @@ impl Session {
     }
 
     /// Completes an AUTH that [`Session::log_in`] has accepted.
-    pub fn note_password(&mut self, password: &acl::Hash) {
+    pub fn note_password(&mut self, password: &acl::PasswordHash) {
         self.password_fingerprint = Some(password.fingerprint());
         self.ask(ConnRequest::UserChanged);
     }

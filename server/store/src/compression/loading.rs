@@ -13,7 +13,7 @@ use keyspace::compression::{DictionaryContent, DictionaryPreference};
 use os::clock;
 use std::cell::Cell;
 use std::time::Duration;
-use threads::Loading;
+use threads::LoadingMode;
 
 /// The number of keys or commands that are loaded between two checks for compression work.
 const ITEMS_PER_CHECK: u32 = 16;
@@ -85,7 +85,7 @@ impl Dataset {
     /// RELOAD.
     pub(super) fn forget_loaded_dictionary(&self) {
         let _background = self.gate.enter_background();
-        if self.loading.get() == Loading::No
+        if self.loading.get() == LoadingMode::No
             && let Some(state) = &mut *self.compression.state.lock()
         {
             state.loaded_dictionary = None;

@@ -14,7 +14,7 @@ mod schedule;
 pub use loading::LoadedItem;
 
 use crate::{Dataset, Throttle, exceeds};
-use config::container::{Container, system_memory_bytes};
+use config::container::{ProcessCgroups, system_memory_bytes};
 use keyspace::Keyspace;
 use keyspace::compression::{
     CompressionTotals, DictionaryContent, DictionaryPreference, RecompressionPass, ReviewOutcome,
@@ -23,10 +23,10 @@ use keyspace::defrag::PassStatus;
 use os::work_memory::QUEUED;
 use os::{clock, log};
 use parking_lot::{Mutex, MutexGuard};
-use schedule::{Metrics, Schedule};
+use schedule::{DatasetMetrics, ReviewSchedule};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use threads::{Loading, WakeSignal};
+use threads::{LoadingMode, WakeSignal};
 
 /// The `compression` thread's polling interval while keys are being written. Otherwise, `IDLE_INTERVAL` applies.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
@@ -63,7 +63,7 @@ impl CompressionWork {
 #[derive(Clone, Copy)]
 struct Status {
     generation: u64,
-    schedule: Schedule,
+    schedule: ReviewSchedule,
     is_converting: bool,
     steps_over_limit: usize,
 }
@@ -71,7 +71,7 @@ struct Status {
 /// The review and conversion state for one [generation](keyspace::compression::Compression::generation) of a keyspace.
 struct CompressionState {
     generation: u64,
-    schedule: Schedule,
+    schedule: ReviewSchedule,
     /// The running conversion, and the time spent on it so far.
     conversion: Option<(RecompressionPass, Duration)>,
     /// Some keys may predate compression. This forces a conversion, because a sample can miss the keys that benefit
@@ -101,7 +101,7 @@ impl<'a> CompressionWorker<'a> {
         state.take_if(|state| state.generation != generation);
         let state = state.get_or_insert_with(|| CompressionState {
             generation,
-            schedule: Schedule::new(data.compression_metrics(keyspace)),
+            schedule: ReviewSchedule::new(data.compression_metrics(keyspace)),
             conversion: None,
             has_unvisited_keys: !keyspace.is_empty(),
             steps_over_limit: 0,
@@ -111,7 +111,7 @@ impl<'a> CompressionWorker<'a> {
         CompressionWorker { data, keyspace, state }
     }
 
-    fn metrics(&self) -> Metrics {
+    fn metrics(&self) -> DatasetMetrics {
         self.data.compression_metrics(self.keyspace)
     }
 
@@ -131,7 +131,7 @@ impl<'a> CompressionWorker<'a> {
         let now_ms = clock::steady_ms();
         let is_renewed =
             matches!(verdict, ReviewOutcome::Replaced(_)) || preference == DictionaryPreference::New;
-        self.state.schedule.note_review(Metrics { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
+        self.state.schedule.note_review(DatasetMetrics { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
         match verdict {
             ReviewOutcome::Replaced(conversion) => {
                 self.data.compression.trainings.fetch_add(1, Relaxed);
@@ -177,16 +177,16 @@ impl<'a> CompressionWorker<'a> {
 
 impl Dataset {
     fn smallest_limit_bytes(&self) -> u64 {
-        let container_bytes = Container::own().last_limit_bytes().unwrap_or(0);
+        let container_bytes = ProcessCgroups::own().last_limit_bytes().unwrap_or(0);
         let limits = [self.config.settings().maxmemory_bytes, container_bytes, system_memory_bytes()];
         limits.into_iter().filter(|bytes| *bytes > 0).min().unwrap_or(u64::MAX)
     }
 
-    fn compression_metrics(&self, keyspace: &Keyspace) -> Metrics {
+    fn compression_metrics(&self, keyspace: &Keyspace) -> DatasetMetrics {
         let limit_bytes = self.smallest_limit_bytes();
         let now_ms = clock::steady_ms();
         let used_bytes = self.counted_bytes();
-        Metrics { now_ms, used_bytes, limit_bytes, keys: keyspace.len(), changes: self.changes() }
+        DatasetMetrics { now_ms, used_bytes, limit_bytes, keys: keyspace.len(), changes: self.changes() }
     }
 
     /// Applies the `value-compression` setting. Starting the `compression` thread is left to the `memory` thread.
@@ -232,7 +232,7 @@ impl Dataset {
     /// Performs one step of compression work. Returns whether more can be done immediately.
     fn compress_some(&self, throttle: &mut Throttle) -> bool {
         let mut guard = self.compression_state_of(&self.keyspace);
-        if self.loading.get() != Loading::No {
+        if self.loading.get() != LoadingMode::No {
             return false;
         }
         if guard.as_ref().is_some_and(|state| state.loaded_dictionary.is_some()) {
@@ -265,7 +265,7 @@ impl Dataset {
         let mut guard = state.lock();
         // Once loading has ended, adopt the staged state if the loaded dataset has replaced the old one. If the load
         // failed, discard the staged state.
-        if self.loading.get() == Loading::No
+        if self.loading.get() == LoadingMode::No
             && let Some(staged) = staged.lock().take()
             && staged.generation == keyspace.compression().generation()
         {
@@ -284,7 +284,7 @@ impl Dataset {
     /// Whether the `compression` thread has work left that is likely to free memory.
     pub fn is_compression_pending(&self) -> bool {
         let compression = self.keyspace.compression();
-        if !compression.is_on() || self.loading.get() != Loading::No {
+        if !compression.is_on() || self.loading.get() != LoadingMode::No {
             return false;
         }
         let status =

@@ -2,7 +2,7 @@
 //!
 //! A search works on a snapshot and holds no lock. Document analysis and segment merges also run outside the lock.
 
-use super::cost::{ChargedUser, CostShares, Stopwatch};
+use super::cost::{ChargedUser, CostShares, CpuStopwatch};
 use super::journal::Journal;
 use super::queue::{IndexSize, Key, Queue};
 use arc_swap::ArcSwap;
@@ -47,7 +47,7 @@ pub struct IndexContents {
     /// the queue was full.
     pub(crate) stale_cursor: AtomicUsize,
     pub(crate) journal: Journal,
-    readers: Mutex<Readers>,
+    readers: Mutex<ActiveSearches>,
     /// Copies of `index`'s metrics, readable without its lock.
     documents: AtomicUsize,
     memory_bytes: AtomicUsize,
@@ -57,13 +57,13 @@ pub struct IndexContents {
 }
 
 /// The running searches, and the memory that only their snapshots keep alive.
-struct Readers {
+struct ActiveSearches {
     /// The [`Index::released_bytes`] and the size of each snapshot.
     snapshots: Vec<(u64, usize)>,
     kept: MemoryCharge,
 }
 
-impl Readers {
+impl ActiveSearches {
     fn estimate(&mut self, released_bytes: u64) {
         let kept = self
             .snapshots
@@ -90,7 +90,7 @@ impl IndexContents {
             queue: Mutex::default(),
             stale_cursor: AtomicUsize::new(0),
             journal: Journal::default(),
-            readers: Mutex::new(Readers { snapshots: Vec::new(), kept: QUEUED.charge(0) }),
+            readers: Mutex::new(ActiveSearches { snapshots: Vec::new(), kept: QUEUED.charge(0) }),
             documents: AtomicUsize::new(0),
             memory_bytes: AtomicUsize::new(0),
             orphan_bytes: AtomicUsize::new(0),
@@ -180,7 +180,7 @@ impl IndexContents {
         }
         let Some(applying) = self.applying.try_lock_for(TIMEOUT) else { return true };
         let mut bytes = 0;
-        let mut stopwatch = Stopwatch::new(&self.merge_shares);
+        let mut stopwatch = CpuStopwatch::new(&self.merge_shares);
         let graph_work = |index: &Index| (index.unlinked_vectors(), index.orphan_bytes());
         for (key, document, payer) in std::iter::from_fn(|| self.queue.lock().pop(count)).take(BATCH) {
             stopwatch.work_for(&payer);

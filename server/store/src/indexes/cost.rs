@@ -40,10 +40,10 @@ impl ChargedUser {
 
 /// Splits the cost of shared work, such as a merge, among the users whose changes caused it.
 #[derive(Default)]
-pub(super) struct CostShares(Mutex<Weights>);
+pub(super) struct CostShares(Mutex<UserWeights>);
 
 #[derive(Default)]
-struct Weights {
+struct UserWeights {
     all: Vec<(ChargedUser, u64)>,
     /// The work caused by these users is finished, so the next `add` starts a new list.
     is_settled: bool,
@@ -84,16 +84,16 @@ impl CostShares {
 
 /// Measures the CPU time of a series of changes. Reading the clock takes a system call, so it is read only when the
 /// charged user changes.
-pub(super) struct Stopwatch<'s> {
+pub(super) struct CpuStopwatch<'s> {
     /// Receives each user's measured time as a weight.
     shares: &'s CostShares,
     /// The user being charged, and the thread's CPU time when work on that user's changes began.
     running: Option<(ChargedUser, u64)>,
 }
 
-impl Stopwatch<'_> {
-    pub(super) fn new(shares: &CostShares) -> Stopwatch<'_> {
-        Stopwatch { shares, running: None }
+impl CpuStopwatch<'_> {
+    pub(super) fn new(shares: &CostShares) -> CpuStopwatch<'_> {
+        CpuStopwatch { shares, running: None }
     }
 
     pub(super) fn work_for(&mut self, payer: &ChargedUser) {

@@ -10,9 +10,9 @@ use std::collections::VecDeque;
 /// The maximum number of key hashes that the journal, or any of its readers, keeps.
 const KEYS_MAX: usize = 1 << 16;
 
-pub struct Journal(Mutex<Entries>);
+pub struct Journal(Mutex<JournalState>);
 
-struct Entries {
+struct JournalState {
     readers: usize,
     /// The hashes of the most recently written keys. **Invariant:** empty if there is no reader.
     hashes: VecDeque<u64>,
@@ -23,7 +23,7 @@ struct Entries {
 
 impl Default for Journal {
     fn default() -> Journal {
-        Journal(Mutex::new(Entries {
+        Journal(Mutex::new(JournalState {
             readers: 0,
             hashes: VecDeque::new(),
             count: 0,
@@ -51,21 +51,21 @@ impl Journal {
     }
 
     /// Starts tracking writes. A search must call this before it brings the index up to date.
-    pub fn follow(&self) -> WrittenKeys<'_> {
+    pub fn follow(&self) -> JournalReader<'_> {
         let mut entries = self.0.lock();
         entries.readers += 1;
-        WrittenKeys { journal: self, seen: RefCell::new((entries.count, HashSet::default())) }
+        JournalReader { journal: self, seen: RefCell::new((entries.count, HashSet::default())) }
     }
 }
 
 /// A journal reader, which tracks the keys written since it was created.
-pub struct WrittenKeys<'a> {
+pub struct JournalReader<'a> {
     journal: &'a Journal,
-    /// The [`Entries::count`] at the last read, and the key hashes seen so far.
+    /// The [`JournalState::count`] at the last read, and the key hashes seen so far.
     seen: RefCell<(u64, HashSet<u64>)>,
 }
 
-impl WrittenKeys<'_> {
+impl JournalReader<'_> {
     /// Whether `key` may have been written since tracking began. Always true once [`KEYS_MAX`] is exceeded.
     ///
     /// Requires: the slot of the key is locked.
@@ -85,7 +85,7 @@ impl WrittenKeys<'_> {
     }
 }
 
-impl Drop for WrittenKeys<'_> {
+impl Drop for JournalReader<'_> {
     fn drop(&mut self) {
         let mut entries = self.journal.0.lock();
         entries.readers -= 1;
@@ -106,7 +106,7 @@ mod tests {
     fn a_reader_knows_the_keys_since_its_start_up_to_a_limit() {
         let journal = Journal::default();
         let write = |keys: std::ops::Range<usize>| keys.for_each(|key| journal.note(&key.to_le_bytes()));
-        let count = |written: &WrittenKeys<'_>| {
+        let count = |written: &JournalReader<'_>| {
             (0..5000_usize).filter(|key| written.may_contain(&key.to_le_bytes())).count()
         };
         write(0..1000);

@@ -23,7 +23,7 @@ mod temporary;
 pub use contents::IndexContents;
 pub(crate) use cost::ChargedUser;
 pub use cost::nanos_charged_to_writers;
-pub use journal::WrittenKeys;
+pub use journal::JournalReader;
 pub use live::LiveIndex;
 pub(crate) use live::{ScanPosition, ScanReason};
 pub(crate) use queue::{BEHIND_BYTES, GARBAGE, GROWTH};
@@ -33,7 +33,7 @@ use crate::lazyfree;
 use arc_swap::ArcSwap;
 use os::log;
 use parking_lot::Mutex;
-use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION, Kind, Record};
+use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION, RecordKind, Record};
 use rpds::{ListSync, RedBlackTreeMapSync};
 use search::Definition;
 use sha1::{Digest, Sha1};
@@ -48,16 +48,16 @@ const LINK_BYTES: u64 = 128;
 /// The number of unlinked vectors that a search can compare by brute force in about the time of a graph lookup.
 const UNLINKED_FEW: usize = 1000;
 
-type ByBytes<T> = RedBlackTreeMapSync<Vec<u8>, T>;
+type PersistentBytesMap<T> = RedBlackTreeMapSync<Vec<u8>, T>;
 
 /// An immutable snapshot of all indexes. Successive versions share their unchanged parts.
 #[derive(Default)]
 pub struct IndexSet {
     pub catalog: Catalog,
     digest: OnceLock<[u8; 20]>,
-    live: ByBytes<Arc<LiveIndex>>,
+    live: PersistentBytesMap<Arc<LiveIndex>>,
     /// Maps a prefix length, and then a key prefix of that length, to the indexes that cover the prefix.
-    by_prefix: BTreeMap<usize, ByBytes<ListSync<Arc<LiveIndex>>>>,
+    by_prefix: BTreeMap<usize, PersistentBytesMap<ListSync<Arc<LiveIndex>>>>,
 }
 
 /// Returns an index's key prefixes, or the empty prefix if it declares none.
@@ -103,7 +103,7 @@ impl IndexSet {
     }
 
     fn update_synonyms(&self, index: &LiveIndex) {
-        let synonyms = self.catalog.list(Kind::Synonyms, index.definition.name());
+        let synonyms = self.catalog.list(RecordKind::Synonyms, index.definition.name());
         index.definition.synonyms.set(move |word| synonyms.synonyms_of(word));
     }
 
@@ -131,7 +131,7 @@ impl IndexSet {
         // An index that a node created before joining the cluster does not shadow a cluster-wide alias.
         let of_cluster = self.get(name).filter(|index| index.version >= FIRST_CLUSTER_VERSION);
         of_cluster
-            .or_else(|| self.get(&self.catalog.get(Kind::Alias, name)?.words[0]))
+            .or_else(|| self.get(&self.catalog.get(RecordKind::Alias, name)?.words[0]))
             .or_else(|| self.get(name))
     }
 }
@@ -221,11 +221,11 @@ impl Indexes {
         };
         let taken = set.catalog.merge(other);
         let mut gone = Vec::new();
-        for name in taken.names(Kind::Index) {
+        for name in taken.names(RecordKind::Index) {
             let earlier = set.remove(name);
             let scan = |definition: &Definition| scan(definition, earlier.as_deref());
             let new =
-                taken.get(Kind::Index, name).and_then(|record| build(name, record, earlier.as_ref(), scan));
+                taken.get(RecordKind::Index, name).and_then(|record| build(name, record, earlier.as_ref(), scan));
             gone.extend(
                 earlier.filter(|earlier| !new.as_ref().is_some_and(|new| new.shares_contents(earlier))),
             );
@@ -233,12 +233,12 @@ impl Indexes {
                 set.insert(index);
             }
         }
-        let with_synonyms = taken.names(Kind::Synonyms).filter_map(|part| set.get(part.split_last()?.1));
+        let with_synonyms = taken.names(RecordKind::Synonyms).filter_map(|part| set.get(part.split_last()?.1));
         for index in with_synonyms {
             set.update_synonyms(index);
         }
         self.install(set, gone);
-        for (name, _) in taken.iter(Kind::Index) {
+        for (name, _) in taken.iter(RecordKind::Index) {
             self.wake_for(name);
         }
         taken
@@ -258,14 +258,14 @@ impl Indexes {
         let _changing = self.changing.lock();
         let mut set = IndexSet { catalog: catalog.clone(), ..IndexSet::default() };
         let built = catalog
-            .iter(Kind::Index)
+            .iter(RecordKind::Index)
             .filter_map(|(name, record)| build(name, record, None, |_| Some(ScanReason::Again)));
         for index in built {
             set.insert(index);
         }
         let gone = self.set.load().iter().cloned().collect();
         self.install(set, gone);
-        for (name, _) in catalog.iter(Kind::Index) {
+        for (name, _) in catalog.iter(RecordKind::Index) {
             self.wake_for(name);
         }
     }

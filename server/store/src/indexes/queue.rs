@@ -4,7 +4,7 @@ use super::cost::ChargedUser;
 use super::stale::StaleKeys;
 use foldhash::HashMap;
 use os::Shrink;
-use os::work_memory::{Account, MemoryCharge, QUEUED};
+use os::work_memory::{MemoryAccount, MemoryCharge, QUEUED};
 use protocol::Slot;
 use search::Document;
 use std::collections::{BTreeSet, VecDeque};
@@ -23,10 +23,10 @@ pub(crate) const BEHIND_BYTES: usize = 768 << 10;
 const KEPT_CHANGES: usize = 1024;
 
 /// An upper estimate of the memory that all indexes need for their pending changes.
-pub(crate) static GROWTH: Account = Account::new();
+pub(crate) static GROWTH: MemoryAccount = MemoryAccount::new();
 /// The memory that will be freed once the indexer has processed all pending removals and cleanup. Also included in
 /// [`QUEUED`].
-pub(crate) static GARBAGE: Account = Account::new();
+pub(crate) static GARBAGE: MemoryAccount = MemoryAccount::new();
 
 pub(super) type Key = Arc<[u8]>;
 
@@ -260,13 +260,13 @@ mod tests {
     use super::*;
     use keyspace::types::Limits;
     use keyspace::types::hash::HashValue;
-    use search::{Definition, Source};
+    use search::{Definition, SourceValue};
 
     fn document(len: usize) -> Document {
         let words = Vec::from_iter("idx SCHEMA t TEXT".split(' ').map(str::as_bytes));
         let mut hash = HashValue::new();
         hash.set(b"t", &vec![b'x'; len], &Limits::default());
-        Document::extract(&Definition::parse(&words).unwrap(), Source::Hash { hash: &hash, now_ms: 0 })
+        Document::extract(&Definition::parse(&words).unwrap(), SourceValue::Hash { hash: &hash, now_ms: 0 })
     }
 
     #[test]

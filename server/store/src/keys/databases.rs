@@ -2,7 +2,7 @@
 
 use super::guards::database;
 use crate::Keys;
-use crate::changes::Change;
+use crate::changes::KeyspaceChange;
 use keyspace::table::Table;
 use keyspace::{Entry, SlotGuard};
 use threads::ExclusiveProof;
@@ -11,7 +11,7 @@ use threads::ExclusiveProof;
 impl Keys<'_> {
     /// Removes and returns all keys of a database.
     pub fn take_all(&mut self, proof: ExclusiveProof<'_>, db: usize) -> Vec<Table<Entry>> {
-        self.record_databases(proof, &[db], Change::Emptying);
+        self.record_databases(proof, &[db], KeyspaceChange::Emptying);
         database(self.data, db).take_all()
     }
 
@@ -26,12 +26,12 @@ impl Keys<'_> {
         }
         // Client-side caching identifies keys by name, without the database, so the swap must invalidate all cached
         // keys. Redis omits this invalidation.
-        self.record_databases(proof, &[a, b], Change::Emptying);
+        self.record_databases(proof, &[a, b], KeyspaceChange::Emptying);
         self.data.keyspace.swap(a, b);
-        self.record_databases(proof, &[a, b], Change::Filled { now_ms: self.rules.now_ms });
+        self.record_databases(proof, &[a, b], KeyspaceChange::Filled { now_ms: self.rules.now_ms });
     }
 
-    fn record_databases(&mut self, proof: ExclusiveProof<'_>, dbs: &[usize], change: Change<'_>) {
+    fn record_databases(&mut self, proof: ExclusiveProof<'_>, dbs: &[usize], change: KeyspaceChange<'_>) {
         self.unlock();
         for &db in dbs {
             self.data.record_database(&proof.into(), database(self.data, db), change, self.effects);

@@ -11,16 +11,16 @@ use protocol::slot::SLOT_COUNT;
 /// The locked slots.
 pub enum SlotGuards<'a> {
     One(SlotGuard<'a>),
-    Many(Many<'a>),
+    Many(MultiSlotGuards<'a>),
 }
 
 /// Several locked slots, or none.
 #[derive(Default)]
-pub struct Many<'a> {
-    /// The guards, each with its [`partition`]. Sorted by database and slot, unless the index is [`Index::Added`].
+pub struct MultiSlotGuards<'a> {
+    /// The guards, each with its [`partition`]. Sorted by database and slot, unless the index is [`GuardLookup::Added`].
     guards: Vec<(DbSlot, SlotGuard<'a>)>,
     /// Speeds up lookups in `guards`. Built only when there are many keys.
-    index: Option<Index>,
+    index: Option<GuardLookup>,
     /// The index in `guards` of the slot that contains all keys currently being accessed, if known. Avoids a search per
     /// access.
     focus: Option<usize>,
@@ -28,7 +28,7 @@ pub struct Many<'a> {
 
 /// A lookup table from slots to guards. Both variants are boxed to keep [`SlotGuards`] small, because every command
 /// moves it.
-enum Index {
+enum GuardLookup {
     /// The slots were locked together.
     Sorted(Box<SlotIndex>),
     /// The slots were locked one at a time, for example by a script. Maps each slot's [`rank`] to its index in
@@ -59,7 +59,7 @@ pub struct SlotBusy;
 impl<'a> SlotGuards<'a> {
     #[inline]
     pub fn none() -> SlotGuards<'a> {
-        SlotGuards::Many(Many::default())
+        SlotGuards::Many(MultiSlotGuards::default())
     }
 
     /// Locks one slot. Set `writes` if the command may modify it.
@@ -93,16 +93,16 @@ impl<'a> SlotGuards<'a> {
         if writes {
             guards.iter_mut().for_each(|(_, guard)| guard.ensure_saved());
         }
-        Ok(SlotGuards::Many(Many { guards, index: index.map(Index::Sorted), focus: None }))
+        Ok(SlotGuards::Many(MultiSlotGuards { guards, index: index.map(GuardLookup::Sorted), focus: None }))
     }
 
-    /// Converts `One` to `Many`, so that more slots can be locked.
-    fn many(&mut self) -> &mut Many<'a> {
+    /// Converts `One` to `MultiSlotGuards`, so that more slots can be locked.
+    fn many(&mut self) -> &mut MultiSlotGuards<'a> {
         if let SlotGuards::One(..) = self
             && let SlotGuards::One(guard) = std::mem::replace(self, SlotGuards::none())
         {
             let guards = vec![((guard.db_index(), guard.slot()), guard)];
-            *self = SlotGuards::Many(Many { guards, index: None, focus: None });
+            *self = SlotGuards::Many(MultiSlotGuards { guards, index: None, focus: None });
         }
         match self {
             SlotGuards::Many(many) => many,
@@ -141,27 +141,27 @@ impl<'a> SlotGuards<'a> {
     }
 }
 
-impl<'a> Many<'a> {
+impl<'a> MultiSlotGuards<'a> {
     /// Returns the index of a locked slot, or the index at which to insert it.
     #[inline]
     fn find(&self, place: DbSlot) -> Result<usize, usize> {
         let search = || self.guards.binary_search_by_key(&rank(place), |&(other, _)| rank(other));
         match &self.index {
             None => search(),
-            Some(Index::Sorted(index)) => index.position(place).map_or_else(search, Ok),
-            Some(Index::Added(positions)) => positions.get(&rank(place)).copied().ok_or(self.guards.len()),
+            Some(GuardLookup::Sorted(index)) => index.position(place).map_or_else(search, Ok),
+            Some(GuardLookup::Added(positions)) => positions.get(&rank(place)).copied().ok_or(self.guards.len()),
         }
     }
 
     fn insert(&mut self, at: usize, place: DbSlot, guard: SlotGuard<'a>) {
         self.guards.insert(at, (place, guard));
         self.focus = None;
-        if let Some(Index::Added(positions)) = &mut self.index {
+        if let Some(GuardLookup::Added(positions)) = &mut self.index {
             positions.insert(rank(place), at);
         } else {
             let positions = self.guards.iter().enumerate().map(|(at, &(place, _))| (rank(place), at));
             self.index =
-                (self.guards.len() >= INDEXED_KEYS).then(|| Index::Added(Box::new(positions.collect())));
+                (self.guards.len() >= INDEXED_KEYS).then(|| GuardLookup::Added(Box::new(positions.collect())));
         }
     }
 

@@ -8,7 +8,7 @@ use super::Keys;
 use keyspace::types::ExpiringFields;
 use keyspace::types::hash::{HashValue, LiveFields};
 use keyspace::types::set::{LiveMembers, SetValue};
-use keyspace::{Entry, Ref, TimedMut};
+use keyspace::{Entry, Ref, ExpiringFieldsMut};
 use protocol::ReplyError;
 
 /// The maximum number of expired fields that a lookup on a master removes one by one.
@@ -68,7 +68,7 @@ impl Keys<'_> {
         &'k mut self,
         key: &'k [u8],
         names: impl IntoIterator<Item = &'n [u8]>,
-    ) -> Result<Option<TimedMut<'k, T>>, ReplyError> {
+    ) -> Result<Option<ExpiringFieldsMut<'k, T>>, ReplyError> {
         self.expire_fields(key, names);
         self.get_mut(key).map(|entry| entry.into_timed_mut(key).ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
@@ -79,7 +79,7 @@ impl Keys<'_> {
         &'k mut self,
         key: &'k [u8],
         names: impl IntoIterator<Item = &'n [u8]>,
-    ) -> Result<TimedMut<'k, T>, ReplyError> {
+    ) -> Result<ExpiringFieldsMut<'k, T>, ReplyError> {
         self.expire_fields(key, names);
         self.entry_or_new::<T>(key).into_timed_mut(key).ok_or(ReplyError::WRONG_TYPE)
     }

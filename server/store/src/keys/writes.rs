@@ -4,7 +4,7 @@
 //! forget to report a change. The changes are [recorded](crate::changes) when the command ends or unlocks its slots.
 
 use super::Keys;
-use crate::changes::Change;
+use crate::changes::KeyspaceChange;
 use crate::effects::{ChangeKind, Effects, WriteAccess};
 use command_table::{Command, Flags, KeyFlags};
 use config::EventClasses;
@@ -116,7 +116,7 @@ impl Keys<'_> {
             if self.rules.tracks_modification_time && !keeps_access {
                 slot.get_and_touch(&key, |_| self.rules.access.created());
             }
-            self.data.record_change(slot, Change::Key(&key, kind), self.effects);
+            self.data.record_change(slot, KeyspaceChange::Key(&key, kind), self.effects);
         }
         writes.shrink_to(KEPT_ACCESSES);
         self.effects.writes = writes;

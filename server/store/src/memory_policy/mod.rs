@@ -26,7 +26,7 @@ use crate::MemoryLimitAction;
 use ceiling::{CgroupMemory, Pressure, TIGHT_PERCENT, percent_of};
 use config::Settings;
 use growth::GrowthLimit;
-use passes::{Schedule, Usage};
+use passes::{DefragSchedule, MemoryUsage};
 use purges::PurgeSchedule;
 use std::time::Duration;
 use work::WorkLimits;
@@ -197,7 +197,7 @@ pub struct Policy {
     /// The baseline waste (resident minus used memory) of the process without keys.
     empty_waste_bytes: u64,
     purges: PurgeSchedule,
-    schedule: Schedule,
+    schedule: DefragSchedule,
     /// A defragmentation pass begins after the current purge, if enough waste remains.
     is_pass_due: bool,
     /// The value of [`CgroupMemory::used_bytes`] when the container became overfull. Updated after each defragmentation
@@ -221,7 +221,7 @@ impl Policy {
 
     pub fn decide(&mut self, sample: &Sample, settings: &Settings) -> Decision {
         let waste_bytes = sample.resident_bytes.saturating_sub(sample.used_bytes + self.empty_waste_bytes);
-        let usage = Usage { used_bytes: sample.used_bytes, waste_bytes };
+        let usage = MemoryUsage { used_bytes: sample.used_bytes, waste_bytes };
         let pressure = sample
             .container_pressure()
             .max(usage.pressure(settings.maxmemory_bytes))
@@ -265,13 +265,13 @@ impl Policy {
         &mut self,
         sample: &Sample,
         may_begin: bool,
-        usage: Usage,
+        usage: MemoryUsage,
         pressure: Pressure,
         settings: &Settings,
     ) -> bool {
         let is_due = std::mem::take(&mut self.is_pass_due);
         if !settings.activedefrag {
-            self.schedule = Schedule::default();
+            self.schedule = DefragSchedule::default();
             return false;
         }
         match sample.pass {

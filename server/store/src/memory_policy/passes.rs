@@ -44,13 +44,13 @@ const OVERFULL_HELP: DefragAssist = DefragAssist { visits_per_eviction: 256, at_
 
 /// The process's used and wasted memory.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Usage {
+pub(super) struct MemoryUsage {
     pub used_bytes: u64,
     /// Resident memory minus used memory, minus the empty process's baseline waste.
     pub waste_bytes: u64,
 }
 
-impl Usage {
+impl MemoryUsage {
     fn waste_percent(&self) -> f64 {
         self.waste_bytes as f64 * 100.0 / self.used_bytes.max(1) as f64
     }
@@ -93,23 +93,23 @@ impl Usage {
 }
 
 #[derive(Default)]
-pub(super) struct Schedule {
+pub(super) struct DefragSchedule {
     /// The waste left by the last pass, as a percentage of used memory.
     left_percent: f64,
     /// The memory usage when the running pass began.
-    before: Usage,
+    before: MemoryUsage,
     /// The current backoff: the delay between the end of a pass and a retry.
     retry_delay_ms: i64,
     retry_at_ms: i64,
     wanted_since_ms: Option<i64>,
 }
 
-impl Schedule {
+impl DefragSchedule {
     /// Returns whether a pass should begin. If so, the caller must release free pages to the operating system, and then
-    /// call [`Schedule::begin`]. Must be called regularly while no pass runs.
+    /// call [`DefragSchedule::begin`]. Must be called regularly while no pass runs.
     pub(super) fn is_due(
         &mut self,
-        usage: Usage,
+        usage: MemoryUsage,
         pressure: Pressure,
         settings: &Settings,
         now_ms: i64,
@@ -133,13 +133,13 @@ impl Schedule {
     }
 
     /// Begins a pass, and returns whether enough waste remains to justify it. If not, the caller must end the pass.
-    pub(super) fn begin(&mut self, usage: Usage, pressure: Pressure, settings: &Settings) -> bool {
+    pub(super) fn begin(&mut self, usage: MemoryUsage, pressure: Pressure, settings: &Settings) -> bool {
         self.before = usage;
         usage.exceeds(0.0, pressure, settings)
     }
 
     /// Returns the pace of the running pass.
-    pub(super) fn pace(&self, usage: Usage, pressure: Pressure, settings: &Settings) -> DefragPace {
+    pub(super) fn pace(&self, usage: MemoryUsage, pressure: Pressure, settings: &Settings) -> DefragPace {
         let cpu_percent = if settings.defrag_always {
             settings.defrag_cpu_max_percent
         } else if self.is_urgent(usage, pressure) {
@@ -155,13 +155,13 @@ impl Schedule {
 
     /// Whether the pass must run without pauses: the container is overfull, or memory is tight and the process has
     /// grown by 1% since the pass began.
-    fn is_urgent(&self, usage: Usage, pressure: Pressure) -> bool {
+    fn is_urgent(&self, usage: MemoryUsage, pressure: Pressure) -> bool {
         let has_grown = usage.resident_bytes() > self.before.resident_bytes() / 100 * 101;
         pressure == Pressure::Overfull || pressure == Pressure::Tight && has_grown
     }
 
     /// Must be called when a pass has ended, and its free pages have been returned.
-    pub(super) fn note_end(&mut self, usage: Usage, now_ms: i64) {
+    pub(super) fn note_end(&mut self, usage: MemoryUsage, now_ms: i64) {
         // Any increase in waste came from commands, so it counts as new rather than leftover.
         self.left_percent = usage.waste_percent().min(self.before.waste_percent());
         self.retry_at_ms = now_ms + self.retry_delay_ms;
@@ -171,15 +171,15 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use config::Values;
+    use config::ParamValues;
 
-    fn usage(used_mb: u64, waste_mb: u64) -> Usage {
-        Usage { used_bytes: used_mb << 20, waste_bytes: waste_mb << 20 }
+    fn usage(used_mb: u64, waste_mb: u64) -> MemoryUsage {
+        MemoryUsage { used_bytes: used_mb << 20, waste_bytes: waste_mb << 20 }
     }
 
     /// Returns the seconds in which passes begin. They take no time, and gain nothing.
-    fn passes(seconds: i64, pressure: Pressure, usage_at: impl Fn(i64) -> Usage) -> Vec<i64> {
-        let (mut schedule, settings) = (Schedule::default(), Settings::from_values(&Values::default()));
+    fn passes(seconds: i64, pressure: Pressure, usage_at: impl Fn(i64) -> MemoryUsage) -> Vec<i64> {
+        let (mut schedule, settings) = (DefragSchedule::default(), Settings::from_values(&ParamValues::default()));
         let is_start = |&second: &i64| {
             let is_due = schedule.is_due(usage_at(second), pressure, &settings, second * 1000);
             if is_due {
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn free_pages_need_no_pass_and_only_growth_near_a_limit_is_urgent() {
-        let (mut schedule, settings) = (Schedule::default(), Settings::from_values(&Values::default()));
+        let (mut schedule, settings) = (DefragSchedule::default(), Settings::from_values(&ParamValues::default()));
         assert!(!schedule.begin(usage(200, 5), Pressure::Tight, &settings));
         assert!(schedule.begin(usage(200, 30), Pressure::Tight, &settings));
         assert!(!schedule.is_urgent(usage(100, 130), Pressure::Tight));
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn the_share_of_time_grows_with_the_waste() {
-        let mut settings = Settings::from_values(&Values::default());
+        let mut settings = Settings::from_values(&ParamValues::default());
         assert_eq!([0, 10, 64, 100, 900].map(|mb| usage(100, mb).cpu_percent(&settings)), [5, 5, 8, 10, 10]);
         (settings.defrag_cpu_min_percent, settings.defrag_upper_percent) = (30, 10);
         assert_eq!([10, 900].map(|mb| usage(100, mb).cpu_percent(&settings)), [30, 30]);

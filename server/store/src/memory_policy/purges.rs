@@ -3,7 +3,7 @@
 
 use super::Sample;
 use super::ceiling::Pressure;
-use super::passes::Usage;
+use super::passes::MemoryUsage;
 
 /// Near a limit, purge whenever waste has grown by `1 / NEAR_LIMIT_FRACTION` of resident memory.
 const NEAR_LIMIT_FRACTION: u64 = 64;
@@ -28,7 +28,7 @@ pub(super) struct PurgeSchedule {
 
 impl PurgeSchedule {
     /// Returns whether free pages must be released immediately. Must be called for each sample.
-    pub(crate) fn is_due_near_limit(&mut self, usage: Usage, pressure: Pressure, is_purged: bool) -> bool {
+    pub(crate) fn is_due_near_limit(&mut self, usage: MemoryUsage, pressure: Pressure, is_purged: bool) -> bool {
         self.least_waste_bytes =
             usage.waste_bytes.min(if is_purged { u64::MAX } else { self.least_waste_bytes });
         pressure > Pressure::Low

@@ -1,7 +1,7 @@
 //! Runs the policy against a model of a cache in a container. A seed determines the load, the snapshots and the replicas.
 
 use super::*;
-use config::Values;
+use config::ParamValues;
 
 const MB: u64 = 1 << 20;
 const LIMIT_BYTES: u64 = 400 * MB;
@@ -161,7 +161,7 @@ impl Node {
 /// disconnected, defragmentation running.
 fn run(seed: u64) -> [usize; 4] {
     let mut rng = fastrand::Rng::with_seed(seed);
-    let mut settings = Settings::from_values(&Values::default());
+    let mut settings = Settings::from_values(&ParamValues::default());
     settings.maxmemory_bytes = LIMIT_BYTES / 100 * [0, 50, 75][rng.usize(..3)];
     let (mut node, mut seen, mut has_had_gaps) = (Node::default(), [0; 4], false);
     let mut policy = Policy::new(&node.sample(false));
@@ -210,7 +210,7 @@ fn a_cache_stays_inside_its_container_and_loses_no_keys_to_work_in_progress() {
 
 #[test]
 fn the_snapshot_of_a_replica_is_given_up_at_once_and_then_holds_no_writes() {
-    let mut settings = Settings::from_values(&Values::default());
+    let mut settings = Settings::from_values(&ParamValues::default());
     settings.snapshot_buffer_limit_bytes = 10 * MB;
     let plan = |sample: &Sample| match Policy::new(sample).decide(sample, &settings) {
         Decision::Plan(plan) => (plan.snapshot_limit_bytes, plan.gives_up_snapshot),
@@ -225,7 +225,7 @@ fn the_snapshot_of_a_replica_is_given_up_at_once_and_then_holds_no_writes() {
 
 #[test]
 fn writes_wait_only_briefly_for_a_tool_that_does_not_read() {
-    let mut settings = Settings::from_values(&Values::default());
+    let mut settings = Settings::from_values(&ParamValues::default());
     settings.snapshot_buffer_limit_bytes = 10 * MB;
     let given_up_at_ms = |is_snapshot_for_tools| {
         let full = Sample { snapshot_bytes: Some(11 * MB), is_snapshot_for_tools, ..Sample::default() };
@@ -240,7 +240,7 @@ fn writes_wait_only_briefly_for_a_tool_that_does_not_read() {
 
 #[test]
 fn a_snapshot_that_shrinks_is_not_given_up_if_its_memory_stays_resident() {
-    let (settings, mut limits) = (Settings::from_values(&Values::default()), WorkLimits::default());
+    let (settings, mut limits) = (Settings::from_values(&ParamValues::default()), WorkLimits::default());
     let mut sample = Sample {
         machine_bytes: 1000 * MB,
         resident_bytes: 945 * MB,
@@ -257,7 +257,7 @@ fn a_snapshot_that_shrinks_is_not_given_up_if_its_memory_stays_resident() {
 
 #[test]
 fn a_link_of_the_bus_may_use_the_room_that_the_keys_leave() {
-    let settings = Settings::from_values(&Values::default());
+    let settings = Settings::from_values(&ParamValues::default());
     let link_limit = |key_mb: u64, bus_mb: u64| {
         let (used_bytes, bus_bytes) = ((key_mb + bus_mb) * MB, bus_mb * MB);
         let sample = Sample {

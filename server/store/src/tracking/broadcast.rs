@@ -39,7 +39,7 @@ impl Drop for BroadcastBatch<'_> {
 
 /// A client in BCAST mode.
 #[derive(Clone, Copy)]
-struct Listener {
+struct BroadcastClient {
     client: u64,
     thread: usize,
     no_loop: bool,
@@ -60,17 +60,17 @@ impl Default for PendingBroadcast {
     }
 }
 
-pub(super) struct Broadcasts {
-    prefixes: RwLock<BTreeMap<Box<[u8]>, Vec<Listener>>>,
+pub(super) struct BroadcastTracker {
+    prefixes: RwLock<BTreeMap<Box<[u8]>, Vec<BroadcastClient>>>,
     prefix_count: AtomicUsize,
     /// One buffer per IO thread, plus one at [`BACKGROUND_INDEX`]. A background thread without a [`BroadcastBatch`] uses the first IO
     /// thread's buffer.
     collected: Box<[Mutex<PendingBroadcast>]>,
 }
 
-impl Default for Broadcasts {
-    fn default() -> Broadcasts {
-        Broadcasts {
+impl Default for BroadcastTracker {
+    fn default() -> BroadcastTracker {
+        BroadcastTracker {
             prefixes: RwLock::default(),
             prefix_count: AtomicUsize::new(0),
             collected: (0..=BACKGROUND_INDEX).map(|_| Mutex::default()).collect(),
@@ -78,7 +78,7 @@ impl Default for Broadcasts {
     }
 }
 
-impl Broadcasts {
+impl BroadcastTracker {
     #[inline]
     pub(crate) fn prefix_count(&self) -> usize {
         self.prefix_count.load(Relaxed)
@@ -86,7 +86,7 @@ impl Broadcasts {
 
     /// Registers a client as a listener for each of its prefixes.
     pub(super) fn join(&self, session: &Session, options: &TrackingOptions) {
-        let listener = Listener { client: session.id(), thread: session.thread(), no_loop: options.no_loop };
+        let listener = BroadcastClient { client: session.id(), thread: session.thread(), no_loop: options.no_loop };
         let mut prefixes = self.prefixes.write();
         for prefix in &options.prefixes {
             prefixes.entry(prefix.clone()).or_default().push(listener);
@@ -179,7 +179,7 @@ impl Tracking {
             let from_prefix = keys.range::<[u8], _>((Included(&**prefix), Unbounded));
             let changed = from_prefix.take_while(|(key, _)| key.starts_with(prefix));
             let Some(all) = message(changed.clone().map(|(key, _)| key), &receipts) else { continue };
-            for &Listener { client, thread, no_loop } in listeners {
+            for &BroadcastClient { client, thread, no_loop } in listeners {
                 let invalidation = if no_loop {
                     let of_others = changed.clone().filter(|(_, writer)| **writer != Some(client));
                     message(of_others.map(|(key, _)| key), &receipts)

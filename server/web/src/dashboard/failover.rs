@@ -7,14 +7,14 @@ use survey::Role;
 
 /// The addresses of the nodes that the user confirmed for the failover.
 #[derive(Deserialize)]
-pub(super) struct Failover {
+pub(super) struct FailoverRequest {
     master: String,
     /// `None` for Sentinels, which choose the replica themselves.
     replica: Option<String>,
 }
 
 /// Starts the failover. Fails if the nodes' roles have changed since the user saw them.
-pub(super) async fn start(poller: &Poller, failover: Failover) -> Result<(), Error> {
+pub(super) async fn start(poller: &Poller, failover: FailoverRequest) -> Result<(), Error> {
     let overview = poller.overview(survey::Request::default()).await?;
     let is = |node: &survey::Node, role, address: &String| node.role == role && node.address == *address;
     let has_master =

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 const FIELDS_MAX: usize = 32;
 
 /// A sample's values, keyed by field name.
-type Fields = BTreeMap<String, f64>;
+type SampleFields = BTreeMap<String, f64>;
 
 /// Returns the samples of the node at address `named`, oldest first. Redis and Valkey nodes have none.
-pub(super) async fn fetch(poller: &Poller, named: &str) -> Result<Vec<Fields>, Error> {
+pub(super) async fn fetch(poller: &Poller, named: &str) -> Result<Vec<SampleFields>, Error> {
     let overview = poller.overview(survey::Request::default()).await?;
     let node = overview.servers().find(|node| node.address == named).ok_or(Error::UnknownNode)?;
     let address = node.target.clone().ok_or(Error::UnknownNode)?;
@@ -20,7 +20,7 @@ pub(super) async fn fetch(poller: &Poller, named: &str) -> Result<Vec<Fields>, E
 }
 
 /// Parses lines such as `sample0:age_ms=5000,keys=7`.
-fn parse(text: &str) -> Vec<Fields> {
+fn parse(text: &str) -> Vec<SampleFields> {
     let field = |pair: &str| {
         let (name, value) = pair.split_once('=')?;
         Some((name.to_owned(), value.parse().ok().filter(|value: &f64| value.is_finite())?))
@@ -37,7 +37,7 @@ mod tests {
     #[test]
     fn only_numbers_of_samples_are_kept() {
         let samples = parse("# History\r\nother:a=1\r\nsample0:age_ms=5,keys=<b>,rate=0.5,odd=inf,,x\r\n");
-        assert_eq!(samples, [Fields::from([("age_ms".into(), 5.0), ("rate".into(), 0.5)])]);
+        assert_eq!(samples, [SampleFields::from([("age_ms".into(), 5.0), ("rate".into(), 0.5)])]);
         assert_eq!(parse(&"sample0:a=1\n".repeat(2 * READINGS_MAX)).len(), READINGS_MAX);
     }
 }

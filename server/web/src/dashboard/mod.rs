@@ -22,14 +22,14 @@ mod failover;
 
 use crate::access::{self, AccessError};
 use crate::message::{Request, Response, json};
-use acl::{Hash, User};
+use acl::{PasswordHash, User};
 use error::Error;
 use hyper::header::SET_COOKIE;
 use hyper::{Method, StatusCode};
 use node::Server;
 use os::clock;
 use parking_lot::Mutex;
-use pollers::{Poller, Pollers};
+use pollers::{Poller, PollerRegistry};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -44,7 +44,7 @@ pub(crate) struct Dashboard {
     server: Arc<Server>,
     cookie: Cookie,
     sessions: Mutex<Sessions>,
-    pollers: Mutex<Pollers>,
+    pollers: Mutex<PollerRegistry>,
 }
 
 /// The authenticated user behind a request.
@@ -153,7 +153,7 @@ impl Dashboard {
 
     /// Returns the login's user, unless that user was deleted or disabled, or no longer has this password.
     fn user_of(&self, login: &Login) -> Option<Arc<User>> {
-        let user = self.server.acl.authenticate(login.user.as_bytes(), &Hash::of(login.password.as_bytes()));
+        let user = self.server.acl.authenticate(login.user.as_bytes(), &PasswordHash::of(login.password.as_bytes()));
         user.filter(|user| !self.evades_certificates(user))
     }
 

@@ -113,9 +113,9 @@ impl PollerConfig {
 
 /// The pollers and their last use times, least recently used first.
 #[derive(Default)]
-pub(super) struct Pollers(Vec<(Arc<Poller>, i64)>);
+pub(super) struct PollerRegistry(Vec<(Arc<Poller>, i64)>);
 
-impl Pollers {
+impl PollerRegistry {
     /// Returns the poller for these credentials and settings, creating it if necessary.
     pub(super) fn of(&mut self, poller_config: PollerConfig, now_ms: i64) -> Result<Arc<Poller>, Error> {
         let at = self.0.iter().position(|(poller, _)| poller.poller_config.has_login_of(&poller_config));
@@ -159,10 +159,10 @@ pub(super) enum CommandKind {
 struct PollCache {
     survey: Survey,
     /// The last result of each kind of request.
-    last: Vec<Poll>,
+    last: Vec<CachedPoll>,
 }
 
-struct Poll {
+struct CachedPoll {
     details: survey::Request,
     began_ms: i64,
     overview: Arc<Overview>,
@@ -245,7 +245,7 @@ impl PollCache {
     fn poll(&mut self, details: survey::Request, now_ms: i64) -> Arc<Overview> {
         let overview = Arc::new(self.survey.poll(&details, POLL_TIMEOUT));
         self.last.retain(|poll| now_ms - poll.began_ms < FRESH_MS && poll.details != details);
-        self.last.push(Poll { details, began_ms: now_ms, overview: overview.clone() });
+        self.last.push(CachedPoll { details, began_ms: now_ms, overview: overview.clone() });
         overview
     }
 }
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_login_keeps_its_watch_until_its_rules_change() {
-        let mut pollers = Pollers::default();
+        let mut pollers = PollerRegistry::default();
         let [old, new] = [(); 2].map(|()| rules());
         let [first, same, changed] =
             [&old, &old, &new].map(|rules| pollers.of(poller_config("ada", "", rules), 0).unwrap());
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn watches_in_use_are_limited_and_never_replaced() {
-        let (mut pollers, rules) = (Pollers::default(), rules());
+        let (mut pollers, rules) = (PollerRegistry::default(), rules());
         let mut admits =
             |user, password, now_ms| pollers.of(poller_config(user, password, &rules), now_ms).is_ok();
         assert_eq!(

@@ -3,7 +3,7 @@
 use command_table::table;
 use node::Server;
 use os::{limits, memory};
-use stats::{LoadSample, Stats, Traffic};
+use stats::{LoadSample, Stats, TrafficCounters};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use survey::{MONITORING_COMMANDS, REDIRECTS};
@@ -46,11 +46,11 @@ impl Recorder {
     }
 }
 
-fn traffic(server: &Server) -> Traffic {
+fn traffic(server: &Server) -> TrafficCounters {
     let stats = &server.stats;
     let cpu = limits::cpu_of_process();
     let is_redirect = |code: &[u8]| REDIRECTS.iter().any(|redirect| redirect.as_bytes() == code);
-    Traffic {
+    TrafficCounters {
         commands: stats.sum(|t| &t.processed),
         hits: stats.sum(|t| &t.hits),
         misses: stats.sum(|t| &t.misses),

@@ -2,7 +2,7 @@
 
 use super::origin::KEY_HEADER;
 use crate::message::Request;
-use acl::Hash;
+use acl::PasswordHash;
 use hyper::header::{COOKIE, HeaderValue};
 use os::random;
 
@@ -29,7 +29,7 @@ pub(super) struct Secret {
 impl Secret {
     /// Hashes the secret. Secrets are compared by hash to prevent timing attacks.
     fn hash(&self) -> String {
-        Hash::of(format!("{} {}", self.token, self.key).as_bytes()).text()
+        PasswordHash::of(format!("{} {}", self.token, self.key).as_bytes()).text()
     }
 }
 
@@ -89,7 +89,7 @@ impl Cookie {
     /// Derives the cookie name from the run ID, because nodes on one host need distinct cookie names. The port would
     /// not be unique: containerized nodes may all listen on the same one.
     pub(super) fn of_process(run_id: &str) -> Cookie {
-        Cookie { name: format!("balas-{}", &Hash::of(run_id.as_bytes()).text()[..8]) }
+        Cookie { name: format!("balas-{}", &PasswordHash::of(run_id.as_bytes()).text()[..8]) }
     }
 
     /// Returns the candidate secrets in a request. A browser can send several cookies with the same name.

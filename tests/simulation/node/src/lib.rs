@@ -2,7 +2,7 @@
 //! process.
 #![allow(unsafe_code)]
 
-use command_table::Mode;
+use command_table::ProcessMode;
 use server::process::{self, cli};
 use std::ffi::{CStr, c_char};
 
@@ -19,7 +19,7 @@ pub unsafe extern "C" fn balas_server(args: *const *const c_char, count: usize) 
     let text = |&arg: &*const c_char| unsafe { CStr::from_ptr(arg) }.to_string_lossy().into_owned();
     let (flags, args): (Vec<String>, Vec<String>) =
         args.iter().map(text).partition(|arg| arg == "--sentinel");
-    let mode = if flags.is_empty() { Mode::Server } else { Mode::Sentinel };
+    let mode = if flags.is_empty() { ProcessMode::Server } else { ProcessMode::Sentinel };
     commands::register();
     let served = match cli::parse(&args, mode) {
         Ok(cli::CliAction::Serve(start)) => process::serve(*start),

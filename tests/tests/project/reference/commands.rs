@@ -3,7 +3,7 @@
 use super::entries::{self, Entry};
 use super::{code_list, notation};
 use crate::project::docs::anchor;
-use command_table::{Command, CommandTable, Flags, Group, Mode};
+use command_table::{Command, CommandTable, Flags, Group, ProcessMode};
 use protocol::Module;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -112,7 +112,7 @@ fn page_of(group: Group) -> (&'static str, &'static str, &'static str) {
 pub(super) fn all() -> BTreeMap<String, &'static Command> {
     static TABLES: LazyLock<[CommandTable; 2]> = LazyLock::new(|| {
         commands::register();
-        [Mode::Sentinel, Mode::Server].map(|mode| CommandTable::new(mode, &[]))
+        [ProcessMode::Sentinel, ProcessMode::Server].map(|mode| CommandTable::new(mode, &[]))
     });
     TABLES.iter().flat_map(CommandTable::each).map(|command| (name_of(command), command)).collect()
 }

@@ -3,13 +3,13 @@
 use super::DEFAULT_DIR;
 use clap::Args;
 use common::approval::ConfirmOptions;
-use common::connection::Password;
+use common::connection::PasswordArgs;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 #[derive(Args)]
 #[command(after_help = "Run this command where the nodes run, such as inside their container.")]
-pub(crate) struct Announce {
+pub(crate) struct AnnounceArgs {
     /// The hostname or IPv4 address that clients connect to
     #[arg(value_name = "HOST", value_parser = host)]
     pub client_host: String,
@@ -22,7 +22,7 @@ pub(crate) struct Announce {
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub password: Password,
+    pub password: PasswordArgs,
 }
 
 #[derive(Clone, Copy)]

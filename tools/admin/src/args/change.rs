@@ -3,7 +3,7 @@
 use super::SeedLocation;
 use clap::{Args, Subcommand};
 use common::approval::ConfirmOptions;
-use common::connection::SentinelLogin;
+use common::connection::SentinelLoginArgs;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -56,9 +56,9 @@ pub(crate) enum ChangeCommand {
         target: ChangeTarget,
     },
     /// Adds a new password to a user and switches connections between nodes to it
-    AddPassword(PasswordRotation),
+    AddPassword(PasswordRotationArgs),
     /// Keeps a user's new password and removes the old ones
-    KeepPassword(PasswordRotation),
+    KeepPassword(PasswordRotationArgs),
     /// Loads or replaces a function library on all servers
     LoadLibrary {
         /// The library's source file
@@ -79,8 +79,8 @@ impl ChangeCommand {
             | Self::DeleteUser { target, .. }
             | Self::SetRole { target, .. }
             | Self::DeleteRole { target, .. }
-            | Self::AddPassword(PasswordRotation { target, .. })
-            | Self::KeepPassword(PasswordRotation { target, .. })
+            | Self::AddPassword(PasswordRotationArgs { target, .. })
+            | Self::KeepPassword(PasswordRotationArgs { target, .. })
             | Self::LoadLibrary { target, .. }
             | Self::Save(target) => target,
         }
@@ -88,7 +88,7 @@ impl ChangeCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct PasswordRotation {
+pub(crate) struct PasswordRotationArgs {
     /// The username. For requirepass, use 'default'
     pub name: String,
     /// A file containing the new password. Pass - to read it from standard input
@@ -117,5 +117,5 @@ pub(crate) struct ChangeTarget {
     #[command(flatten)]
     pub place: SeedLocation,
     #[command(flatten)]
-    pub login: SentinelLogin,
+    pub login: SentinelLoginArgs,
 }

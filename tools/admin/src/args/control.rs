@@ -12,7 +12,7 @@ use survey::clock::unix_ms;
 The commands are roles, entry, process, master_of, kill, pause, resume, restart, failover, move_slot, wait_ready, advance_time, reset and logs.
 The nodes and their files are removed when standard input closes or the parent process exits."
 )]
-pub(crate) struct Control {
+pub(crate) struct ControlArgs {
     /// Set the servers' data clock to this Unix time at startup and after each full reset [default: real time]
     #[arg(long = "start-time", value_name = "SECONDS", value_parser = start_time_ms)]
     pub start_time_ms: Option<i64>,

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use common::approval::ConfirmOptions;
-use common::connection::Password;
+use common::connection::PasswordArgs;
 use local::options::{Options, StartCommand, Topology};
 use std::ffi::OsString;
 use std::net::IpAddr;
@@ -38,9 +38,9 @@ pub(crate) struct NodeOptions {
     #[arg(long)]
     tls: bool,
     #[command(flatten)]
-    password: Password,
+    password: PasswordArgs,
     #[command(flatten)]
-    program: ServerProgram,
+    program: ServerProgramArgs,
 }
 
 impl NodeOptions {
@@ -122,7 +122,7 @@ impl TempDeploymentOptions {
 }
 
 #[derive(Args)]
-pub(crate) struct Up {
+pub(crate) struct UpArgs {
     /// The directory for the nodes' files
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
@@ -144,7 +144,7 @@ pub(crate) struct Up {
         and BALAS_DIR, plus BALAS_SENTINELS if there are Sentinels. Balas tools that it runs need no address, \
         password or TLS options."
 )]
-pub(crate) struct Run {
+pub(crate) struct RunArgs {
     #[command(flatten)]
     pub nodes: TempDeploymentOptions,
     /// The command and its arguments
@@ -165,7 +165,7 @@ pub(crate) struct DownArgs {
 }
 
 #[derive(Args)]
-pub(crate) struct FailoverTest {
+pub(crate) struct FailoverTestArgs {
     /// Kill the master that owns this key [default: the first master]
     #[arg(long, value_name = "KEY")]
     pub master_of: Option<String>,
@@ -178,20 +178,20 @@ pub(crate) struct FailoverTest {
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub password: Password,
+    pub password: PasswordArgs,
     #[command(flatten)]
-    pub program: ServerProgram,
+    pub program: ServerProgramArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct ServerProgram {
+pub(crate) struct ServerProgramArgs {
     /// Run this server program instead of Balas, passing it the path to a redis.conf
     #[arg(long, value_name = "PATH", hide = true)]
     pub server: Option<PathBuf>,
 }
 
 #[derive(Args)]
-pub(crate) struct SentinelUp {
+pub(crate) struct SentinelUpArgs {
     /// Number of replicas [default: 2]
     #[arg(long)]
     pub replicas: Option<u16>,
@@ -219,9 +219,9 @@ pub(crate) struct SentinelUp {
     pub sentinel: Option<PathBuf>,
 }
 
-impl SentinelUp {
+impl SentinelUpArgs {
     pub(crate) fn options(&self) -> Options {
-        let SentinelUp { replicas, sentinels, sentinel_port, .. } = *self;
+        let SentinelUpArgs { replicas, sentinels, sentinel_port, .. } = *self;
         let shape = Topology::SentinelGroup;
         let sentinel = self.sentinel.clone();
         Options { shape, replicas, sentinels, sentinel_port, sentinel, ..self.setup.options() }

@@ -1,10 +1,10 @@
 //! The arguments of `balas memory`.
 
-use backup::args::Storage;
+use backup::args::StorageArgs;
 use clap::Args;
 use client::Address;
 use common::connection::SeedOptions;
-use common::connection::SentinelLogin;
+use common::connection::SentinelLoginArgs;
 use std::path::PathBuf;
 use survey::usage::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
 
@@ -12,7 +12,7 @@ use survey::usage::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
 #[command(
     override_usage = "balas memory [OPTIONS] [HOST:PORT]\n       balas memory [OPTIONS] <BACKUP|FILE>..."
 )]
-pub(crate) struct Memory {
+pub(crate) struct MemoryArgs {
     /// The address or URI of any node or Sentinel, a backup, or RDB files. A URI can select a single database
     #[arg(value_name = "HOST:PORT|BACKUP|FILE")]
     pub sources: Vec<PathBuf>,
@@ -41,11 +41,11 @@ pub(crate) struct Memory {
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]
-    pub storage: Storage,
+    pub storage: StorageArgs,
     #[command(flatten)]
     pub place: SeedOptions,
     #[command(flatten)]
-    pub login: SentinelLogin,
+    pub login: SentinelLoginArgs,
 }
 
 fn separators(text: &str) -> Result<String, &'static str> {

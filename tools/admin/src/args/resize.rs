@@ -1,6 +1,6 @@
 //! The arguments of the commands that change a running cluster.
 
-use super::Seed;
+use super::SeedArgs;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Address;
 use common::approval::ConfirmOptions;
@@ -9,17 +9,17 @@ use common::connection::member_address;
 #[derive(Subcommand)]
 pub(crate) enum ResizeCommand {
     /// Adds an empty node as a master and assigns it its share of the slots, or adds it as a replica
-    AddNode(AddNode),
+    AddNode(AddNodeArgs),
     /// Moves a node's slots and replicas to other masters and removes it from the cluster
-    RemoveNode(RemoveNode),
+    RemoveNode(RemoveNodeArgs),
     /// Balances slots, keys, memory or CPU time across masters, or spreads masters across machines
-    Rebalance(Rebalance),
+    Rebalance(RebalanceArgs),
     /// Finishes interrupted migrations, assigns uncovered slots and moves stray keys to their owner
-    Fix(Fix),
+    Fix(FixArgs),
 }
 
 #[derive(Args)]
-pub(crate) struct AddNode {
+pub(crate) struct AddNodeArgs {
     /// The new node
     #[arg(value_name = "NEW_HOST:PORT", value_parser = member_address)]
     pub node: Address,
@@ -43,7 +43,7 @@ pub(crate) struct AddNode {
 }
 
 #[derive(Args)]
-pub(crate) struct RemoveNode {
+pub(crate) struct RemoveNodeArgs {
     /// The node to remove (HOST:PORT or node ID prefix). By default, its address is also used to find the cluster
     pub node: String,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) struct RemoveNode {
 }
 
 #[derive(Args)]
-pub(crate) struct Rebalance {
+pub(crate) struct RebalanceArgs {
     /// Assign a master WEIGHT shares instead of one. NODE is its HOST:PORT or node ID prefix
     #[arg(long, value_name = "NODE=WEIGHT", value_parser = weight)]
     pub weight: Vec<(String, f32)>,
@@ -79,7 +79,7 @@ pub(crate) enum BalanceMetric {
 }
 
 #[derive(Args)]
-pub(crate) struct Fix {
+pub(crate) struct FixArgs {
     /// Reassign the slots of unreachable masters to other masters. Their keys are lost
     #[arg(long)]
     pub abandon_unreachable: bool,
@@ -95,7 +95,7 @@ pub(crate) struct ResizeOptions {
     #[arg(long)]
     pub key_by_key: bool,
     #[command(flatten)]
-    pub seed: Seed,
+    pub seed: SeedArgs,
 }
 
 fn weight(text: &str) -> Result<(String, f32), &'static str> {

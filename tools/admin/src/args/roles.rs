@@ -1,11 +1,11 @@
 //! The arguments of the commands that promote replicas.
 
-use super::Seed;
+use super::SeedArgs;
 use clap::Args;
 use common::approval::ConfirmOptions;
 
 #[derive(Args)]
-pub(crate) struct Failover {
+pub(crate) struct FailoverArgs {
     /// The replica to promote or the master to replace (HOST:PORT or node ID prefix). By default, its address is also used to find
     /// the cluster
     pub node: String,
@@ -15,11 +15,11 @@ pub(crate) struct Failover {
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub seed: Seed,
+    pub seed: SeedArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct Recover {
+pub(crate) struct RecoverArgs {
     /// Promote this replica (HOST:PORT or node ID prefix) instead of the one with the newest data
     #[arg(long, value_name = "NODE")]
     pub promote: Vec<String>,
@@ -29,14 +29,14 @@ pub(crate) struct Recover {
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub seed: Seed,
+    pub seed: SeedArgs,
 }
 
 #[derive(Args)]
 #[command(
     after_help = "The environment variables BALAS_HOST, BALAS_PORT, BALAS_HOSTNAME and BALAS_NODE_ID tell the command which node to restart."
 )]
-pub(crate) struct Restart {
+pub(crate) struct RestartArgs {
     /// The shell command that restarts one node
     #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub command: String,
@@ -55,5 +55,5 @@ pub(crate) struct Restart {
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub seed: Seed,
+    pub seed: SeedArgs,
 }

@@ -1,7 +1,7 @@
 //! The arguments of `balas sentinel …`.
 
-use super::local::{SentinelDownArgs, SentinelUp};
-use super::{SeedLocation, SentinelLogin};
+use super::local::{SentinelDownArgs, SentinelUpArgs};
+use super::{SeedLocation, SentinelLoginArgs};
 use clap::{Args, Subcommand};
 use client::Address;
 use common::approval::ConfirmOptions;
@@ -10,19 +10,19 @@ use common::connection::member_address;
 #[derive(Subcommand)]
 pub(crate) enum SentinelCommand {
     /// Starts a local master with replicas and Sentinels, or resumes the ones in DIR
-    Up(SentinelUp),
+    Up(SentinelUpArgs),
     /// Stops the servers and Sentinels in DIR
     Down(SentinelDownArgs),
     /// Shows the masters, replicas and other Sentinels known to a Sentinel
-    Status(SentinelInspect),
+    Status(SentinelInspectArgs),
     /// Checks all Sentinels and servers for problems that would prevent a failover
-    Check(SentinelInspect),
+    Check(SentinelInspectArgs),
     /// Promotes a replica in place of its running master, pausing writes during the switchover
-    Failover(SentinelFailover),
+    Failover(SentinelFailoverArgs),
     /// Fails over to a replica while clients are writing and measures the outage
-    FailoverTest(SentinelFailoverTest),
+    FailoverTest(SentinelFailoverTestArgs),
     /// Forces one server to become the master, replacing the data on the other servers
-    Recover(SentinelRecover),
+    Recover(SentinelRecoverArgs),
 }
 
 #[derive(Args)]
@@ -31,38 +31,38 @@ pub(crate) enum SentinelCommand {
     mut_arg("host", |arg| arg.help("The Sentinel's host. Short form: -h HOST [default: 127.0.0.1]")),
     mut_arg("port", |arg| arg.help("The Sentinel's port [default: 26379]"))
 )]
-pub(crate) struct SentinelSeed {
+pub(crate) struct SentinelSeedArgs {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub sentinel: Address,
     #[command(flatten)]
     pub place: SeedLocation,
     #[command(flatten)]
-    pub login: SentinelLogin,
+    pub login: SentinelLoginArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct SentinelInspect {
+pub(crate) struct SentinelInspectArgs {
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub seed: SentinelSeed,
+    pub seed: SentinelSeedArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct SentinelFailover {
+pub(crate) struct SentinelFailoverArgs {
     /// The master name [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub seed: SentinelSeed,
+    pub seed: SentinelSeedArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct SentinelRecover {
+pub(crate) struct SentinelRecoverArgs {
     /// The server whose data to keep. Use the address that Sentinels and replicas know it by
     #[arg(long, value_name = "HOST:PORT", value_parser = member_address)]
     pub data_from: Address,
@@ -72,11 +72,11 @@ pub(crate) struct SentinelRecover {
     #[command(flatten)]
     pub consent: ConfirmOptions,
     #[command(flatten)]
-    pub seed: SentinelSeed,
+    pub seed: SentinelSeedArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct SentinelFailoverTest {
+pub(crate) struct SentinelFailoverTestArgs {
     /// Do not pause writes on the old master, as with a plain SENTINEL FAILOVER, and count the lost writes
     #[arg(long)]
     pub no_pause: bool,
@@ -84,5 +84,5 @@ pub(crate) struct SentinelFailoverTest {
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
-    pub failover: SentinelFailover,
+    pub failover: SentinelFailoverArgs,
 }

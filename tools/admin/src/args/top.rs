@@ -3,11 +3,11 @@
 use super::SeedLocation;
 use clap::{Args, ValueEnum};
 use client::Address;
-use common::connection::SentinelLogin;
+use common::connection::SentinelLoginArgs;
 use std::time::Duration;
 
 #[derive(Args)]
-pub struct Top {
+pub struct TopArgs {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,
@@ -26,7 +26,7 @@ pub struct Top {
     #[command(flatten)]
     pub place: SeedLocation,
     #[command(flatten)]
-    pub login: SentinelLogin,
+    pub login: SentinelLoginArgs,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, ValueEnum)]

@@ -1,8 +1,8 @@
 //! `change set`: sets a directive.
 
-use super::nodes::{Node, Nodes};
+use super::nodes::{Node, TargetNodes};
 use super::stages::{Stage, Step};
-use super::{stops, users};
+use super::{write_rejection, users};
 use crate::program::suggest;
 use backup::usable_bytes;
 use client::{Info, field, printable};
@@ -21,7 +21,7 @@ use survey::{Error, Role};
 /// forgot the unit.
 const MAXMEMORY_MIN: u64 = 1_000_000;
 
-pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, Error> {
+pub(super) fn set(nodes: &mut TargetNodes, name: &str, value: &[u8]) -> Result<Stage, Error> {
     let name = match name {
         "primaryauth" => "masterauth",
         "primaryuser" => "masteruser",
@@ -60,7 +60,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
             }
             None => {}
         }
-        if let Some(warning) = stops::warning(node, name, &String::from_utf8_lossy(value))? {
+        if let Some(warning) = write_rejection::warning(node, name, &String::from_utf8_lossy(value))? {
             text += &format!("\n    {warning}");
         }
         let set = |value: &[u8]| command(&[&"CONFIG", &"SET", &name, &value]);
@@ -172,7 +172,7 @@ fn require_shared(name: &str) -> Result<(), Error> {
     Err(Error::Usage(reason))
 }
 
-fn require_links_survive(nodes: &Nodes, name: &str, value: &[u8]) -> Result<(), Error> {
+fn require_links_survive(nodes: &TargetNodes, name: &str, value: &[u8]) -> Result<(), Error> {
     for (at, node) in nodes.chosen() {
         let Some(old) = &node.setup.link else { continue };
         let new = match name {

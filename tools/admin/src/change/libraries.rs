@@ -1,14 +1,14 @@
 //! `change load-library`: loads a function library on the masters, and waits for their replicas.
 
-use super::nodes::Nodes;
+use super::nodes::TargetNodes;
 use super::stages::{Stage, Step};
-use common::approval::{AffectedData, Effect, Loss};
+use common::approval::{AffectedData, LossKind, Loss};
 use std::cell::Cell;
 use std::rc::Rc;
 use survey::setup::{NodeSetup, SetupCategory, command, digest, rules};
 use survey::{Error, Role};
 
-pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
+pub(super) fn load(nodes: &TargetNodes, code: &[u8]) -> Result<Stage, Error> {
     let name = name_of(code)
         .ok_or_else(|| Error::Usage("a library must start with the line '#!lua name=NAME'".into()))?;
     let mut stage = Stage::new(format!("Load {}", SetupCategory::Library.naming(&[name])), &[], None, []);
@@ -30,7 +30,7 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
             let data = AffectedData::Library(name.to_vec());
             stage.losses.push(Loss {
                 node: node.address.clone(),
-                effect: Effect::Overwrite,
+                effect: LossKind::Overwrite,
                 data,
                 keys: None,
             });

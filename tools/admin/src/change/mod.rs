@@ -10,7 +10,7 @@
 
 mod nodes;
 mod stages;
-mod stops;
+mod write_rejection;
 mod directives;
 mod users;
 mod roles;
@@ -19,7 +19,7 @@ mod libraries;
 
 use crate::args::change::ChangeCommand;
 use config::text_file;
-use nodes::Nodes;
+use nodes::TargetNodes;
 use stages::{Stage, Step};
 use std::path::Path;
 use survey::setup::SetupCategory;
@@ -59,7 +59,7 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
             passwords::log_in_with(&mut logins.sentinels, args.name.as_bytes(), &input);
         }
     }
-    let nodes = &mut Nodes::find(command.target(), &logins)?;
+    let nodes = &mut TargetNodes::find(command.target(), &logins)?;
     let stages = match &command {
         ChangeCommand::Set { directive, .. } => {
             vec![directives::set(nodes, &directive.to_ascii_lowercase(), &input)?]
@@ -79,7 +79,7 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
     stages::run(nodes, &stages, command.target(), &logins)
 }
 
-fn save(nodes: &Nodes) -> Stage {
+fn save(nodes: &TargetNodes) -> Stage {
     let steps = nodes.chosen().map(|(at, node)| {
         let unsaved = node.setup.unsaved(None).map(|names| format!("save, including changes to {names}"));
         Step::new(at, unsaved.unwrap_or_else(|| "save".to_owned()), Vec::new())

@@ -76,7 +76,7 @@ pub(super) fn sentinel_users(server: &mut Client) -> Result<BTreeMap<String, Str
     Ok(list.lines().filter_map(sentinel).collect())
 }
 
-pub(super) struct Nodes {
+pub(super) struct TargetNodes {
     /// The reachable nodes.
     pub all: Vec<Node>,
     /// For each unreachable node, the error and whether the node is a Sentinel.
@@ -89,8 +89,8 @@ pub(super) struct Nodes {
     pub has_other_masters: bool,
 }
 
-impl Nodes {
-    pub(super) fn find(target: &ChangeTarget, logins: &Logins) -> Result<Nodes, Error> {
+impl TargetNodes {
+    pub(super) fn find(target: &ChangeTarget, logins: &Logins) -> Result<TargetNodes, Error> {
         let first = complete_survey(&Client::resolve_seed(&target.node, &logins.servers)?, logins)?;
         let servers = match first.kind {
             Kind::Sentinel if target.sentinels => Vec::new(),
@@ -121,13 +121,13 @@ impl Nodes {
         }
         // Change replicas first, so that a harmful change is noticed before it reaches a master.
         all.sort_by_key(|node| (node.role != Role::Replica, node.is_sentinel(), node.address.clone()));
-        Ok(Nodes { all, absent, is_for_sentinels: target.sentinels, masters, has_other_masters })
+        Ok(TargetNodes { all, absent, is_for_sentinels: target.sentinels, masters, has_other_masters })
     }
 
     /// Fails if a node that needs the change has joined or restarted since the nodes were found.
     pub(super) fn require_no_newcomer(&self, target: &ChangeTarget, logins: &Logins) -> Result<(), Error> {
         // Ignore a discovery failure: it is no evidence of a new node, and every known node has confirmed its step.
-        let Ok(now) = Nodes::find(target, logins) else { return Ok(()) };
+        let Ok(now) = TargetNodes::find(target, logins) else { return Ok(()) };
         match now.chosen().find(|(_, node)| self.all.iter().all(|known| known.run_id != node.run_id)) {
             Some((_, node)) => Err(Error::refused(
                 &node.address,

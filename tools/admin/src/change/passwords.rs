@@ -6,7 +6,7 @@
 //! ```
 
 use super::directives;
-use super::nodes::{Node, Nodes, sentinel_users};
+use super::nodes::{Node, TargetNodes, sentinel_users};
 use super::stages::{Stage, Step, TIMEOUT_MS};
 use client::{Auth, Client, Info};
 use survey::clock::wait_for;
@@ -24,7 +24,7 @@ pub(super) fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
     }
 }
 
-pub(super) fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
+pub(super) fn add(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
     let rule = rules::password_rule(password);
     let holders = holders(nodes, name)?;
     let mut stage = stage_of("Add the new password to", nodes, name, &holders);
@@ -45,7 +45,7 @@ pub(super) fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<
     Ok([stage].into_iter().chain(switch_links(nodes, name, password, &holders)?).collect())
 }
 
-pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
+pub(super) fn keep(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
     if let (None, Some((error, _))) = (nodes.chosen().next(), nodes.absent.first()) {
         return Err(Error::Unhealthy(format!(
             "{error}. If the nodes do not have the new password, run 'change add-password' first"
@@ -94,7 +94,7 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
     Ok(links.into_iter().chain([stage]).chain(again).collect())
 }
 
-fn stage_of(action: &str, nodes: &Nodes, name: &str, holders: &[usize]) -> Stage {
+fn stage_of(action: &str, nodes: &TargetNodes, name: &str, holders: &[usize]) -> Stage {
     let mut stage = Stage::new(
         format!("{action} {}", SetupCategory::User.naming(&[name])),
         &[SetupCategory::User],
@@ -107,7 +107,7 @@ fn stage_of(action: &str, nodes: &Nodes, name: &str, holders: &[usize]) -> Stage
 
 /// Returns the indexes of the nodes to update: the selected nodes, plus any Sentinels on which user `name` has the same
 /// password, unless those Sentinels also monitor other masters.
-fn holders(nodes: &Nodes, name: &str) -> Result<Vec<usize>, Error> {
+fn holders(nodes: &TargetNodes, name: &str) -> Result<Vec<usize>, Error> {
     nodes.require_users()?;
     if let Some((_, node)) = nodes.chosen().find(|(_, node)| node.user(name).is_none()) {
         return Err(Error::refused(&node.address, "has no such user. Create it with 'change set-user'"));
@@ -127,7 +127,7 @@ fn holders(nodes: &Nodes, name: &str) -> Result<Vec<usize>, Error> {
 /// Plans the stage that switches connections between nodes to the new password. Returns `None` if none of them
 /// authenticates as user `name`.
 fn switch_links(
-    nodes: &mut Nodes,
+    nodes: &mut TargetNodes,
     name: &str,
     password: &[u8],
     holders: &[usize],
@@ -160,7 +160,7 @@ fn switch_links(
 }
 
 /// Fails if a Sentinel that is not in `nodes` authenticates as user `name`.
-fn require_known_sentinels(nodes: &mut Nodes, name: &str) -> Result<(), Error> {
+fn require_known_sentinels(nodes: &mut TargetNodes, name: &str) -> Result<(), Error> {
     let absent = nodes.absent.iter().filter(|(_, is_sentinel)| *is_sentinel).count();
     let known = absent + nodes.all.iter().filter(|node| node.is_sentinel()).count();
     for (_, node) in nodes.chosen_mut() {
@@ -174,7 +174,7 @@ fn require_known_sentinels(nodes: &mut Nodes, name: &str) -> Result<(), Error> {
 }
 
 fn sentinel_step(
-    nodes: &mut Nodes,
+    nodes: &mut TargetNodes,
     at: usize,
     name: &str,
     password: &[u8],
@@ -212,7 +212,7 @@ fn entries(sentinel: &mut Node) -> Result<Vec<Info>, Error> {
 }
 
 /// Returns the username that a Sentinel uses for `master`, or `None` if it does not monitor that master.
-fn user_for_master(nodes: &mut Nodes, sentinel: usize, master: &str) -> Result<Option<String>, Error> {
+fn user_for_master(nodes: &mut TargetNodes, sentinel: usize, master: &str) -> Result<Option<String>, Error> {
     let Some(auth) = nodes.chosen().next().map(|(_, server)| server.auth.clone()) else { return Ok(None) };
     let sentinel = &mut nodes.all[sentinel];
     let Some(entry) = entries(sentinel)?.into_iter().find(|entry| entry.text("name") == master) else {

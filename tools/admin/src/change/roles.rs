@@ -1,7 +1,7 @@
 //! `change set-role` and `change delete-role`. Like `change set-user`, they refuse changes that would lock out this
 //! tool or break connections between nodes.
 
-use super::nodes::{Node, Nodes};
+use super::nodes::{Node, TargetNodes};
 use super::stages::{Stage, Step};
 use super::users::{self, DependentClient};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use survey::setup::{SetupCategory, command, rules};
 /// The categories to save after a role change. Roles are saved together with the users.
 const SAVED: &[SetupCategory] = &[SetupCategory::Role, SetupCategory::User];
 
-pub(super) fn set(nodes: &mut Nodes, name: &str, wanted: &str) -> Result<Stage, Error> {
+pub(super) fn set(nodes: &mut TargetNodes, name: &str, wanted: &str) -> Result<Stage, Error> {
     nodes.require_users()?;
     if name.is_empty() {
         return Err(Error::Usage("a role name must be a single word".into()));
@@ -38,7 +38,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, wanted: &str) -> Result<Stage, 
     Ok(Stage::new(format!("Set {}", SetupCategory::Role.naming(&[name])), SAVED, Some(name), steps))
 }
 
-pub(super) fn delete(nodes: &Nodes, name: &str) -> Result<Stage, Error> {
+pub(super) fn delete(nodes: &TargetNodes, name: &str) -> Result<Stage, Error> {
     nodes.require_users()?;
     let mut steps = Vec::new();
     for (at, node) in nodes.chosen() {

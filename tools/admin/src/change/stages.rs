@@ -1,7 +1,7 @@
 //! Applies a change as a sequence of stages, each with one step per affected node. A stage begins only after all nodes
 //! have applied and saved the previous stage.
 
-use super::nodes::{Node, Nodes};
+use super::nodes::{Node, TargetNodes};
 use crate::args::change::ChangeTarget;
 use client::Client;
 use common::approval::{Loss, LossPermit, Plan};
@@ -67,7 +67,7 @@ impl Stage {
         Stage { title, saves, name, steps, losses: Vec::new(), needs_sentinels: false }
     }
 
-    fn absent<'a>(&self, nodes: &'a Nodes) -> Vec<&'a Error> {
+    fn absent<'a>(&self, nodes: &'a TargetNodes) -> Vec<&'a Error> {
         let needs_sentinels = self.needs_sentinels || nodes.is_for_sentinels;
         nodes
             .absent
@@ -87,7 +87,7 @@ enum StepFailure {
 }
 
 pub(super) fn run(
-    nodes: &mut Nodes,
+    nodes: &mut TargetNodes,
     stages: &[Stage],
     target: &ChangeTarget,
     logins: &Logins,
@@ -135,7 +135,7 @@ fn reason_of(error: &Error) -> String {
     }
 }
 
-fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrupt) -> Result<(), Error> {
+fn run_stage(nodes: &mut TargetNodes, stage: &Stage, saves: bool, interrupt: &Interrupt) -> Result<(), Error> {
     let mut failures =
         Vec::from_iter(stage.absent(nodes).iter().map(|error| format!("not reached: {error}")));
     let mut done = Vec::new();

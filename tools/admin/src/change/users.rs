@@ -1,7 +1,7 @@
 //! `change set-user` and `change delete-user`. Both refuse changes that would lock out this tool or break connections
 //! between nodes.
 
-use super::nodes::{Node, Nodes, sentinel_users};
+use super::nodes::{Node, TargetNodes, sentinel_users};
 use super::stages::{Stage, Step};
 use client::{ClientError, Value};
 use protocol::reply::write_command;
@@ -33,7 +33,7 @@ const SENTINEL_COMMANDS: &[&str] = &[
     "SUBSCRIBE __sentinel__:hello", "PUBLISH __sentinel__:hello a",
 ];
 
-pub(super) fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -> Result<Stage, Error> {
+pub(super) fn set(nodes: &mut TargetNodes, name: &str, given: &str, password: &[u8]) -> Result<Stage, Error> {
     nodes.require_users()?;
     if name.is_empty() || name.contains(char::is_whitespace) {
         return Err(Error::Usage("a username must be a single word".into()));
@@ -68,7 +68,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -
     ))
 }
 
-pub(super) fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
+pub(super) fn delete(nodes: &mut TargetNodes, name: &str) -> Result<Stage, Error> {
     nodes.require_users()?;
     let links = links(nodes, name);
     let mut steps = Vec::new();
@@ -92,7 +92,7 @@ pub(super) fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
 
 /// Normalizes the rules and hashes their passwords. If they set no password, adds the passwords that the user has on
 /// most nodes.
-fn complete_rules(nodes: &Nodes, name: &str, given: &str, password: &[u8]) -> Result<Vec<u8>, Error> {
+fn complete_rules(nodes: &TargetNodes, name: &str, given: &str, password: &[u8]) -> Result<Vec<u8>, Error> {
     let mut all = Vec::from_iter(rules::words(given.as_bytes()).map(|word| match word {
         [b'>', password @ ..] => rules::password_rule(password),
         _ if word.iter().all(u8::is_ascii_alphabetic) => word.to_ascii_lowercase(),
@@ -114,7 +114,7 @@ fn complete_rules(nodes: &Nodes, name: &str, given: &str, password: &[u8]) -> Re
     Ok(all.join(&b' '))
 }
 
-pub(super) fn links(nodes: &Nodes, name: &str) -> Vec<DependentClient> {
+pub(super) fn links(nodes: &TargetNodes, name: &str) -> Vec<DependentClient> {
     let callers = nodes.chosen().filter(|(_, node)| node.links_as(name) && nodes.have_links());
     let links = differences::grouped(
         callers.map(|(_, node)| ((&node.setup.link, node.is_in_cluster), &node.address)),

@@ -4,11 +4,11 @@
 //! The nodes keep using their internal addresses to reach each other, as do tools that later connect through the
 //! deployment directory. See [`Auth::wants_internal_addresses`].
 
-use crate::args::announce::{Announce, PortMapping};
+use crate::args::announce::{AnnounceArgs, PortMapping};
 use client::Auth;
 use common::approval::{LossPermit, Plan};
 use common::print_line;
-use local::dir::{Deployment, DeploymentDir, Role};
+use local::dir::{DeploymentKind, DeploymentDir, Role};
 use operations::cluster::Member;
 use operations::steady::TIMEOUT_MS;
 use std::collections::BTreeMap;
@@ -16,8 +16,8 @@ use std::net::Ipv4Addr;
 use survey::clock::wait_for;
 use survey::{Error, Interrupt};
 
-pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
-    let dir = DeploymentDir::open(&args.dir, Deployment::Cluster)?;
+pub(super) fn run(args: &AnnounceArgs, interrupt: &Interrupt) -> Result<(), Error> {
+    let dir = DeploymentDir::open(&args.dir, DeploymentKind::Cluster)?;
     let host = args.client_host.as_str();
     if dir.nodes[0].role != Role::ClusterNode {
         return Err(Error::Usage(

@@ -2,7 +2,7 @@
 //! show the plan, and run it with a progress bar.
 
 use super::progress::Bar;
-use crate::args::Seed;
+use crate::args::SeedArgs;
 use crate::args::resize::ResizeOptions;
 use client::Address;
 use client::topology::{Node, SlotRange};
@@ -12,15 +12,15 @@ use operations::cluster::{Cluster, require_one_node};
 use operations::event::Event;
 use operations::job::{self, SlotAssignment};
 use operations::keys::{self, KeyOptions};
-use operations::mover::SlotMover;
+use operations::slot_mover::SlotMover;
 use operations::plan::repair::Repair;
 use operations::plan::transfers::Transfer;
-use operations::{losses, repairer, room, steady};
+use operations::{losses, repairer, target_memory, steady};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
 use survey::clock::Stopwatch;
 use survey::table::plural;
-use survey::{Error, Interrupt, aftermath, prompt};
+use survey::{Error, Interrupt, interrupt_message, prompt};
 
 /// The maximum number of slot ranges shown per line of a plan.
 const RANGES_SHOWN: usize = 4;
@@ -34,7 +34,7 @@ const REPEAT_MS: u64 = 5000;
 const EARLIER_RUN: &str = "an earlier, interrupted operation was completed, as shown above.";
 
 /// Slots, grouped by the repair that they need.
-type Repairs = BTreeMap<Repair, Vec<u16>>;
+type SlotsByRepair = BTreeMap<Repair, Vec<u16>>;
 
 pub(super) struct ClusterOperation<'a> {
     pub cluster: Cluster,
@@ -58,7 +58,7 @@ impl<'a> ClusterOperation<'a> {
     }
 
     pub(super) fn at(
-        seed: &Seed,
+        seed: &SeedArgs,
         consent: ConfirmOptions,
         interrupt: &'a Interrupt,
     ) -> Result<ClusterOperation<'a>, Error> {
@@ -107,7 +107,7 @@ impl<'a> ClusterOperation<'a> {
         let Some(approval) = approval.map_err(|error| self.declined(error))? else { return Ok(()) };
         self.has_finished_earlier_run = true;
         work(self, &approval)?;
-        aftermath::set(format!("Only {EARLIER_RUN} Run the same command again."));
+        interrupt_message::set(format!("Only {EARLIER_RUN} Run the same command again."));
         Ok(())
     }
 
@@ -150,7 +150,7 @@ impl<'a> ClusterOperation<'a> {
     }
 
     /// Checks all slots, adds any necessary repairs to the plan, and returns those repairs.
-    pub(super) fn plan_repairs(&mut self) -> Result<Repairs, Error> {
+    pub(super) fn plan_repairs(&mut self) -> Result<SlotsByRepair, Error> {
         let slots: Vec<u16> = (0..SLOT_COUNT as u16).collect();
         let repairs = find_repairs(&mut self.cluster, &slots, self.leaving.as_deref())?;
         for (repair, slots) in &repairs {
@@ -171,7 +171,7 @@ impl<'a> ClusterOperation<'a> {
     }
 
     /// Repairs the slots in `repairs`, replanning from the cluster's current state.
-    pub(super) fn repair(&mut self, repairs: &Repairs, approval: &Approval) -> Result<(), Error> {
+    pub(super) fn repair(&mut self, repairs: &SlotsByRepair, approval: &Approval) -> Result<(), Error> {
         if repairs.is_empty() {
             return Ok(());
         }
@@ -215,7 +215,7 @@ impl<'a> ClusterOperation<'a> {
     }
 
     /// Simulates the repairs on the local view of the cluster, so that the rest of a dry run shows the real plan.
-    fn pretend(&mut self, plans: &Repairs) {
+    fn pretend(&mut self, plans: &SlotsByRepair) {
         let mut owners = self.cluster.claims();
         for (plan, slots) in plans {
             slots.iter().for_each(|&slot| owners[usize::from(slot)] = Some(plan.last_owner()));
@@ -242,7 +242,7 @@ impl<'a> ClusterOperation<'a> {
         }
         let flows =
             Vec::from_iter(plan.iter().map(|one| (masters[one.source], masters[one.target], &one.slots[..])));
-        for (target, shortage) in room::shortages(&mut self.cluster, &flows, self.interrupt)? {
+        for (target, shortage) in target_memory::shortages(&mut self.cluster, &flows, self.interrupt)? {
             self.plan.steps.extend(shortage.describe(&self.cluster.node(target).address));
         }
         Ok(())
@@ -334,9 +334,9 @@ impl<'a> ClusterOperation<'a> {
     }
 }
 
-fn find_repairs(cluster: &mut Cluster, slots: &[u16], leaving: Option<&str>) -> Result<Repairs, Error> {
+fn find_repairs(cluster: &mut Cluster, slots: &[u16], leaving: Option<&str>) -> Result<SlotsByRepair, Error> {
     let leaving = leaving.and_then(|id| cluster.find(id));
-    let mut plans = Repairs::new();
+    let mut plans = SlotsByRepair::new();
     for (mut plan, slots) in repairer::plan(cluster, slots)? {
         if plan.finish_to == leaving {
             plan.gather_from.extend(plan.finish_to.take());

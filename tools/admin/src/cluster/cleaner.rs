@@ -3,7 +3,7 @@
 //! Cleanup starts when this process's standard input closes, as it does if `balas cluster run` is killed, or when the
 //! directory disappears. Nodes that the user's command has restarted are killed too.
 
-use local::dir::{Deployment, DeploymentDir, NodeDir};
+use local::dir::{DeploymentKind, DeploymentDir, NodeDir};
 use local::process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -81,7 +81,7 @@ pub(super) fn run(path: &Path) -> Result<(), Error> {
         is_needed = input_end.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout);
         // Ignore read errors: another process may be removing the directory.
         let find = |deployment| DeploymentDir::find(path, deployment);
-        if let Ok(Some(dir)) = find(Deployment::Cluster).or_else(|_| find(Deployment::Sentinel)) {
+        if let Ok(Some(dir)) = find(DeploymentKind::Cluster).or_else(|_| find(DeploymentKind::Sentinel)) {
             nodes.extend(dir.nodes.iter().filter_map(|node| Some((node.port, NodeProcess::of(node)?))));
         }
     }

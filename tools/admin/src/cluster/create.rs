@@ -3,7 +3,7 @@
 //! After an error, CLUSTER RESET makes the nodes empty again.
 
 use super::{check, status};
-use crate::args::Create;
+use crate::args::CreateArgs;
 use client::{Address, Auth};
 use common::approval::{Approval, LossPermit, Plan};
 use common::print_line;
@@ -15,7 +15,7 @@ use survey::{Error, Interrupt, Survey};
 /// The timeout for the nodes to agree and the replicas to connect.
 const HEALTHY_TIMEOUT_MS: u64 = 60_000;
 
-pub(super) fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &CreateArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let mut draft = PlannedCluster::new(&args.nodes, usize::from(args.replicas), &args.login.auth()?)?;
     let plan = draft.plan()?;
     // Allow the data loss that the plan lists. The nodes have no keys, so only the function libraries of future

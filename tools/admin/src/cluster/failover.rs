@@ -7,12 +7,12 @@
 //! 4. Restart the victim, even after an error. Check that it rejoins as a replica, and recheck the cluster and keys.
 
 use super::{check, counter};
-use crate::args::FailoverTest;
+use crate::args::FailoverTestArgs;
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, Router, Value};
-use common::approval::{AffectedData, Approval, ConfirmOptions, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, ConfirmOptions, KeySelection, Loss, LossPermit, Plan};
 use common::{output, print_line};
-use local::dir::{Deployment, DeploymentDir, NodeDir, Role};
+use local::dir::{DeploymentKind, DeploymentDir, NodeDir, Role};
 use local::process::{self, Launcher};
 use operations::{cluster::view_of, replicas};
 use serde_json::json;
@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::{Stopwatch, wait_for};
 use survey::machines::MASTERS_MIN;
 use survey::table::plural;
-use survey::{Error, InSync, InSyncStatus, Interrupt, Survey, rules};
+use survey::{Error, SyncReplicationInfo, InSyncStatus, Interrupt, Survey, rules};
 
 const KEYS: usize = 100;
 
@@ -67,9 +67,9 @@ struct WriteCounts {
     lost: u64,
 }
 
-pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &FailoverTestArgs, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
-    let dir = DeploymentDir::open(&args.dir, Deployment::Cluster)?;
+    let dir = DeploymentDir::open(&args.dir, DeploymentKind::Cluster)?;
     let launcher = Launcher::new(Role::ClusterNode, args.program.server.as_deref())?;
     let mut auth = dir.auth()?;
     auth.password = args.password.or(auth.password);
@@ -155,7 +155,7 @@ impl<'a> FailoverRun<'a> {
         };
         let (victim, node) = found.ok_or_else(|| Error::Usage(problem.into()))?;
         let prefix = format!("balas:failover:{}", std::process::id());
-        let in_sync = survey.info(&node).map(InSync::of).unwrap_or_default();
+        let in_sync = survey.info(&node).map(SyncReplicationInfo::of).unwrap_or_default();
         let promises_no_loss = in_sync.status == InSyncStatus::Replicated && in_sync.warning.is_none();
         Ok(FailoverRun {
             dir,
@@ -180,7 +180,7 @@ impl<'a> FailoverRun<'a> {
     }
 
     fn loss(&self) -> Option<Loss> {
-        let writes = AffectedData::LastWrites(Keys::of_slots(self.node.each_slot()));
+        let writes = AffectedData::LastWrites(KeySelection::of_slots(self.node.each_slot()));
         (!self.promises_no_loss).then(|| Loss::deletion(&self.node.address, writes, None))
     }
 

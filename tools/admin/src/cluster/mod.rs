@@ -27,7 +27,7 @@ mod temporary;
 mod up;
 
 use crate::args::ClusterCommand;
-use local::dir::Deployment;
+use local::dir::DeploymentKind;
 use local::process;
 use std::process::ExitCode;
 use survey::{Error, Interrupt};
@@ -42,7 +42,7 @@ pub(crate) fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
         ClusterCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Down(args) => local::down::run(
             &args.dir,
-            Deployment::Cluster,
+            DeploymentKind::Cluster,
             args.remove,
             args.consent,
             &Interrupt::catch_signals()?,

@@ -19,13 +19,13 @@ const UPDATE_MS: u64 = 100;
 
 /// Measures the rate of progress over a sliding window.
 #[derive(Default)]
-struct Speed {
+struct RateEstimator {
     /// Samples of (time in milliseconds, total work done). Sampling starts at the first progress event, so setup time
     /// does not skew the rate.
     samples: VecDeque<(u64, u64)>,
 }
 
-impl Speed {
+impl RateEstimator {
     fn record(&mut self, now_ms: u64, done: u64) {
         if self.samples.back().is_none_or(|&(at_ms, before)| done > before && now_ms >= at_ms + UPDATE_MS) {
             self.samples.push_back((now_ms, done));
@@ -54,7 +54,7 @@ struct Progress {
     settled_keys: u64,
     /// Whether some keys will be moved later by a different method, whose speed is unknown.
     has_later_keys: bool,
-    speed: Speed,
+    speed: RateEstimator,
 }
 
 impl Progress {
@@ -63,7 +63,7 @@ impl Progress {
             Event::Begins { keys, later_keys } => {
                 self.keys = self.settled_keys;
                 self.keys_total = Some(self.keys.saturating_add(keys).saturating_add(later_keys));
-                (self.has_later_keys, self.speed) = (later_keys > 0, Speed::default());
+                (self.has_later_keys, self.speed) = (later_keys > 0, RateEstimator::default());
                 return;
             }
             Event::SlotMoved { keys, .. } => {
@@ -128,7 +128,7 @@ impl Bar {
                 printable(key)
             )),
             Event::Recovering(error) => {
-                self.progress.speed = Speed::default();
+                self.progress.speed = RateEstimator::default();
                 Some(format!("Waiting: {error}"))
             }
             _ => None,

@@ -1,7 +1,7 @@
 //! `rebalance`: distributes slots, keys, memory or CPU time evenly across the masters.
 
 use super::change::ClusterOperation;
-use crate::args::resize::{BalanceMetric, Rebalance};
+use crate::args::resize::{BalanceMetric, RebalanceArgs};
 use common::approval::LossPermit;
 use common::print_line;
 use operations::cluster::Cluster;
@@ -21,7 +21,7 @@ struct SlotLoads {
     tolerance: f64,
 }
 
-pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &RebalanceArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     if args.roles {
         return super::roles::run(changer);
@@ -87,7 +87,7 @@ fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
 /// Measures the load of each slot. Returns `None` when balancing by slot count.
 fn measure(
     cluster: &mut Cluster,
-    args: &Rebalance,
+    args: &RebalanceArgs,
     interrupt: &Interrupt,
 ) -> Result<Option<SlotLoads>, Error> {
     Ok(Some(match args.by {

@@ -7,12 +7,12 @@
 //! The command keeps no state, so it can be resumed by running it again.
 
 use super::change::ClusterOperation;
-use crate::args::roles::Recover;
+use crate::args::roles::RecoverArgs;
 use client::topology::Node;
-use common::approval::{AffectedData, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, KeySelection, Loss, LossPermit, Plan};
 use common::print_line;
 use operations::cluster::Cluster;
-use operations::plan::recovery::{self, Candidate, Link};
+use operations::plan::recovery::{self, Candidate, MasterLinkState};
 use operations::steady;
 use operations::takeover::{self, LostShard, Outage, Promotion};
 use survey::table::{self, Align, Table};
@@ -21,7 +21,7 @@ use survey::{Error, Interrupt};
 const SPLIT_WARNING: &str = "Make sure that the lost masters are stopped. If they are only partitioned, both sides of the cluster can accept writes,
 and one side's writes are lost when the partition heals.";
 
-pub(super) fn run(args: &Recover) -> Result<(), Error> {
+pub(super) fn run(args: &RecoverArgs) -> Result<(), Error> {
     // Ctrl-C can simply kill the process, even at the prompt, because there is nothing to undo.
     let interrupt = &Interrupt::default();
     let changer = &mut ClusterOperation::at(&args.seed, args.consent, interrupt)?;
@@ -96,7 +96,7 @@ fn promotions(outage: &Outage, named: &[Node]) -> Vec<Promotion> {
 
 fn losses(outage: &Outage, named: &[Node]) -> Vec<Loss> {
     let loss = |shard: &LostShard| {
-        let keys = Keys::of_slots(shard.master.each_slot());
+        let keys = KeySelection::of_slots(shard.master.each_slot());
         let is_blank = choice(shard, named)?.is_blank(shard.master_offset);
         let data = if is_blank { AffectedData::Keys(keys) } else { AffectedData::LastWrites(keys) };
         Some(Loss::deletion(&shard.master.address, data, None))
@@ -108,7 +108,7 @@ fn losses(outage: &Outage, named: &[Node]) -> Vec<Loss> {
 /// keys is allowed only if the user named the replica with `--promote`.
 fn permit(outage: &Outage, named: &[Node]) -> LossPermit {
     LossPermit::to_delete(outage.shards.iter().map(|shard| {
-        let keys = Keys::of_slots(shard.master.each_slot());
+        let keys = KeySelection::of_slots(shard.master.each_slot());
         let is_named =
             shard.candidates.iter().any(|candidate| named.iter().any(|node| node.id == candidate.id));
         if is_named { AffectedData::Keys(keys) } else { AffectedData::LastWrites(keys) }
@@ -167,9 +167,9 @@ fn candidates_table(shard: &LostShard) -> Table {
     let mut table = Table::new(&columns);
     for candidate in &shard.candidates {
         let link = match candidate.link {
-            Link::Silent { for_s } => format!("silent for {for_s} s"),
-            Link::Down { for_s } => format!("down for {for_s} s"),
-            Link::NeverUp => "none since startup".to_owned(),
+            MasterLinkState::Silent { for_s } => format!("silent for {for_s} s"),
+            MasterLinkState::Down { for_s } => format!("down for {for_s} s"),
+            MasterLinkState::NeverUp => "none since startup".to_owned(),
         };
         let membership = if candidate.is_member(&shard.candidates) { "member" } else { "outside" };
         let Candidate { address, keys, offset, .. } = candidate;
@@ -195,7 +195,7 @@ fn risk(shard: &LostShard, chosen: &Candidate) -> String {
     let newest =
         shard.candidates.iter().filter(|other| other.is_ahead_of(chosen)).map(|other| other.offset).max();
     // A restarted replica may have a different replication ID, so its offset is not comparable with the master's.
-    let announced = (chosen.link != Link::NeverUp).then_some(shard.master_offset);
+    let announced = (chosen.link != MasterLinkState::NeverUp).then_some(shard.master_offset);
     if let Some(offset) = newest.max(announced).filter(|&offset| offset > chosen.offset) {
         text += &format!(
             "\n  It is missing at least {} of the replication stream.",

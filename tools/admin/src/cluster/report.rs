@@ -5,7 +5,7 @@ use client::{Address, Info};
 use common::output::print_json;
 use common::problems;
 use serde::Serialize;
-use survey::{Error, InSync, Migration, Role, Survey, rules};
+use survey::{Error, SyncReplicationInfo, Migration, Role, Survey, rules};
 
 #[derive(Serialize)]
 pub(super) struct Report {
@@ -38,7 +38,7 @@ struct NodeReport {
     /// The replication lag. Null for a master, and for a replica that is disconnected from its master.
     lag_bytes: Option<u64>,
     /// The state of synchronous replication. Null if neither the node nor its shard uses it.
-    in_sync: Option<InSync>,
+    in_sync: Option<SyncReplicationInfo>,
 }
 
 impl Report {
@@ -70,7 +70,7 @@ impl Report {
             hits: info.number("keyspace_hits"),
             misses: info.number("keyspace_misses"),
             lag_bytes: None,
-            in_sync: Some(InSync::of(info)).filter(InSync::is_used),
+            in_sync: Some(SyncReplicationInfo::of(info)).filter(SyncReplicationInfo::is_used),
         };
         Report { nodes: vec![node], ..Report::of(survey, None) }
     }
@@ -101,7 +101,7 @@ impl NodeReport {
             hits: number("keyspace_hits"),
             misses: number("keyspace_misses"),
             lag_bytes: lag_bytes(),
-            in_sync: info.map(InSync::of).filter(InSync::is_used),
+            in_sync: info.map(SyncReplicationInfo::of).filter(SyncReplicationInfo::is_used),
         }
     }
 }

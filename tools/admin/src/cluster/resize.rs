@@ -4,10 +4,10 @@
 use super::align::SettingsCopyPlan;
 use super::change::ClusterOperation;
 use super::steps::ResizeRunner;
-use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
+use crate::args::resize::{AddNodeArgs, FixArgs, RemoveNodeArgs, ResizeCommand};
 use client::Address;
 use client::topology::Node;
-use common::approval::{AffectedData, Keys, LossPermit};
+use common::approval::{AffectedData, KeySelection, LossPermit};
 use common::print_line;
 use operations::cluster::{Cluster, Member, require_one_node};
 use operations::plan::recovery;
@@ -29,7 +29,7 @@ pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), E
     }
 }
 
-fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
+fn add_node(args: &AddNodeArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     require_one_node(&args.node, &changer.cluster.auth)?;
     changer.wait_at_most(steady::TIMEOUT_MS, steady::handshake_of(&args.node, &changer.cluster.auth)?)?;
@@ -121,7 +121,7 @@ fn finish_meeting(changer: &mut ClusterOperation<'_>, address: &Address) -> Resu
 /// Returns the index of the master that the new node will replicate, or `None` if the node joins as a master.
 fn choose_master(
     changer: &mut ClusterOperation<'_>,
-    args: &AddNode,
+    args: &AddNodeArgs,
     new: &Member,
 ) -> Result<Option<usize>, Error> {
     let in_need = facts_of(&mut changer.cluster).masters_in_need(&new.node.id).first().copied();
@@ -188,7 +188,7 @@ fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
     Ok(cluster.members.len() - 1)
 }
 
-fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
+fn remove_node(args: &RemoveNodeArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     let Some(node) = changer.lookup(&args.node)?.cloned() else { return finish_removal(changer, &args.node) };
     if changer.cluster.nodes().count() == 1 && node.slots.is_empty() {
@@ -242,7 +242,7 @@ fn finish_removal(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), 
     Ok(())
 }
 
-fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
+fn fix(args: &FixArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     if args.abandon_unreachable {
         losses::require_no_copy(&mut changer.cluster)?;
@@ -264,7 +264,7 @@ fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
     if repairs.is_empty() {
         print_line!("No slots need repair.");
     }
-    let permit = LossPermit::to_delete(args.abandon_unreachable.then(|| AffectedData::Keys(Keys::all())));
+    let permit = LossPermit::to_delete(args.abandon_unreachable.then(|| AffectedData::Keys(KeySelection::all())));
     let Some(approval) = changer.approve(&permit)?.filter(|_| !repairs.is_empty()) else { return Ok(()) };
     if args.abandon_unreachable {
         // Check again: a master may have come back while we were waiting for confirmation.

@@ -10,10 +10,10 @@
 
 use super::align;
 use super::change::ClusterOperation;
-use crate::args::roles::Restart;
+use crate::args::roles::RestartArgs;
 use client::topology::Node;
 use client::{Address, Info};
-use common::approval::{AffectedData, Approval, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, KeySelection, Loss, LossPermit, Plan};
 use common::print_line;
 use local::down::loss_at_stop;
 use operations::cluster::Cluster;
@@ -29,13 +29,13 @@ const SHORT_ID_LEN: usize = 8;
 
 struct RollingRestart<'a> {
     changer: ClusterOperation<'a>,
-    args: &'a Restart,
+    args: &'a RestartArgs,
     timeout_ms: u64,
     /// The IDs of the nodes still to be restarted, in order.
     left: Vec<String>,
 }
 
-pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &RestartArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let mut changer = ClusterOperation::at(&args.seed, args.consent, interrupt)?;
     let only = args.only.iter().map(|name| Ok(changer.require(name)?.id.clone()));
     let only: Vec<String> = only.collect::<Result<_, Error>>()?;
@@ -57,7 +57,7 @@ pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
     }
     rollout.require_saved()?;
     let steps = plan.steps.clone();
-    let permit = LossPermit::to_delete(args.allow_outage.then(|| AffectedData::Keys(Keys::all())));
+    let permit = LossPermit::to_delete(args.allow_outage.then(|| AffectedData::Keys(KeySelection::all())));
     let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
     for (step, node) in steps.iter().zip(&nodes) {
         print_line!("{step}");
@@ -75,7 +75,7 @@ impl RollingRestart<'_> {
         if has_successor || member.node.slots.is_empty() {
             return None;
         }
-        loss_at_stop(&mut member.client, Keys::of_slots(member.node.each_slot()))
+        loss_at_stop(&mut member.client, KeySelection::of_slots(member.node.each_slot()))
     }
 
     fn require_saved(&mut self) -> Result<(), Error> {

@@ -2,7 +2,7 @@
 //! evenly across machines, one failover at a time.
 
 use super::change::ClusterOperation;
-use crate::args::roles::Failover;
+use crate::args::roles::FailoverArgs;
 use client::topology::{Node, View};
 use common::approval::{LossPermit, Plan};
 use common::print_line;
@@ -10,7 +10,7 @@ use operations::{handover, steady};
 use survey::table::{Align, Table};
 use survey::{Error, Interrupt, machines};
 
-pub(super) fn failover(args: &Failover, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn failover(args: &FailoverArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let mut changer = ClusterOperation::at(&args.seed, args.consent, interrupt)?;
     let timeout_ms = args.timeout * 1000;
     // Read the roles before waiting, so that a failover that happens in the meantime is not undone.

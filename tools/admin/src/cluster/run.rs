@@ -1,9 +1,9 @@
 //! `run`: runs a command against a temporary cluster, passing the addresses in environment variables.
 
 use super::temporary::TempDeployment;
-use crate::args::Run;
+use crate::args::RunArgs;
 use common::print_error;
-use local::blueprint::DeploymentTemplate;
+use local::template::DeploymentTemplate;
 use local::dir::{DeploymentDir, Role};
 use local::options::StartCommand;
 use local::up::LocalDeployment;
@@ -22,7 +22,7 @@ const POLL_MS: u64 = 10;
 
 /// Runs the command and returns its exit code, following shell conventions: 128 plus the signal number if it was
 /// killed, 127 if it was not found, and 126 if it could not be started.
-pub(super) fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
+pub(super) fn run(args: &RunArgs, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     let (program, program_args) = args.command.split_first().expect("the command is required");
     let options = args.nodes.options(StartCommand::Run);
     let blueprint = DeploymentTemplate::new(&options)?;

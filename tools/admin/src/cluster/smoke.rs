@@ -1,7 +1,7 @@
 //! `test`: runs smoke tests against a cluster.
 
 use super::check;
-use crate::args::Test;
+use crate::args::SmokeTestArgs;
 use client::{Auth, Client, Router, Value};
 use common::approval::{LossPermit, Plan};
 use common::print_line;
@@ -40,7 +40,7 @@ impl CheckResults {
     }
 }
 
-pub(super) fn run(args: &Test) -> Result<(), Error> {
+pub(super) fn run(args: &SmokeTestArgs) -> Result<(), Error> {
     let seed = &args.seed.node;
     let auth = &args.seed.login.auth()?;
     let survey = check::survey(seed, auth)?;

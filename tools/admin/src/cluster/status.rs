@@ -8,7 +8,7 @@ use client::{Address, Info};
 use common::print_line;
 use protocol::SLOT_COUNT;
 use survey::table::{self, Align, Table};
-use survey::{Error, InSync, InSyncStatus, Survey, rules};
+use survey::{Error, SyncReplicationInfo, InSyncStatus, Survey, rules};
 
 pub(super) fn run(args: &InspectArgs) -> Result<(), Error> {
     let survey = check::survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
@@ -37,7 +37,7 @@ pub(super) fn nodes_table(survey: &Survey) -> Table {
         ("lag", Align::Right),
     ];
     let mut infos = survey.view().members().filter_map(|node| survey.info(node));
-    if infos.any(|info| InSync::of(info).is_used()) {
+    if infos.any(|info| SyncReplicationInfo::of(info).is_used()) {
         columns.push(("replication", Align::Left));
     }
     let mut table = Table::new(&columns);
@@ -78,7 +78,7 @@ fn row(node: &Node, survey: &Survey) -> Vec<String> {
         let memory = info.number("used_memory").map_or(String::new(), table::bytes);
         cells.extend([memory, info.keys().to_string(), hit_rate(info)]);
         let lag = |_| table::lag(info, master.and_then(|master| survey.info(master)));
-        cells.extend([node.master.as_ref().map_or(String::new(), lag), replication(&InSync::of(info))]);
+        cells.extend([node.master.as_ref().map_or(String::new(), lag), replication(&SyncReplicationInfo::of(info))]);
     } else {
         cells.push("no answer".to_owned());
     }
@@ -86,7 +86,7 @@ fn row(node: &Node, survey: &Survey) -> Vec<String> {
 }
 
 /// Formats the replication column, for example `async` or `sync, member`.
-fn replication(in_sync: &InSync) -> String {
+fn replication(in_sync: &SyncReplicationInfo) -> String {
     match in_sync.status {
         InSyncStatus::Off => in_sync.mode.name().to_owned(),
         status => format!("{}, {}", in_sync.mode.name(), status.name()),

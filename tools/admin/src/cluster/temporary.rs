@@ -6,7 +6,7 @@
 use super::cleaner::{Cleaner, PREFIX};
 use super::up;
 use crate::sentinel;
-use local::blueprint::DeploymentTemplate;
+use local::template::DeploymentTemplate;
 use local::dir::{self, DeploymentDir, NewNode};
 use local::options::{Options, Topology};
 use local::ports::ReservedPorts;

@@ -10,7 +10,7 @@ use super::check;
 use super::create::PlannedCluster;
 use super::report::Report;
 use super::{dashboard, status};
-use crate::args::Up;
+use crate::args::UpArgs;
 use client::{Address, Auth, Client};
 use common::approval::Approval;
 use common::{output, print_line};
@@ -24,7 +24,7 @@ use survey::{Error, Interrupt, Survey};
 /// How long to wait for an existing cluster to become healthy, allowing time for elections and replica resyncs.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
-pub(super) fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &UpArgs, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let options = args.cluster.options();
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
@@ -53,7 +53,7 @@ pub(super) fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
     })
 }
 
-fn run_server(args: &Up, mut local: LocalDeployment<'_>) -> Result<(), Error> {
+fn run_server(args: &UpArgs, mut local: LocalDeployment<'_>) -> Result<(), Error> {
     local.bring_up(start_server)?;
     let LocalDeployment { dir, auth, .. } = &local;
     let Address { host, port } = dir.nodes[0].address();

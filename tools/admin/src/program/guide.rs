@@ -4,10 +4,10 @@ use super::{full_name, walk};
 use clap::Command;
 
 /// A command's name (without `balas`) and the arguments of each of its examples.
-type Entry = (&'static str, &'static [&'static str]);
+type CommandExamples = (&'static str, &'static [&'static str]);
 
 #[rustfmt::skip]
-const GROUPS: &[(&str, &[Entry])] = &[
+const GROUPS: &[(&str, &[CommandExamples])] = &[
     ("Get started", &[
         ("server", &["--port 6380 --maxmemory 1gb", "/etc/balas/redis.conf --loglevel verbose"]),
         ("cluster up", &["--detach", "--nodes 9 --replicas 2 --config redis.conf"]),
@@ -83,13 +83,13 @@ const GROUPS: &[(&str, &[Entry])] = &[
 
 /// Examples for the commands that group subcommands.
 #[rustfmt::skip]
-const PARENTS: &[Entry] = &[
+const PARENTS: &[CommandExamples] = &[
     ("", &["--port 6380", "cluster up --detach", "cli --dir balas-cluster set greeting hello", "help cluster up"]),
     ("cluster", &["up --detach", "status 10.0.0.1:6379"]),
     ("change", &["set maxmemory 4gb 10.0.0.1:6379 --dry-run"]),
 ];
 
-fn is_for((name, _): &Entry, command: &Command) -> bool {
+fn is_for((name, _): &CommandExamples, command: &Command) -> bool {
     full_name(command).trim_start_matches("balas").trim_start() == *name
 }
 

@@ -8,9 +8,9 @@
 use super::check::{self, SUBJECT};
 use super::handover::{self, CompletedFailover, FailoverMethod, Handover};
 use super::writer::{MasterLookup, Target, Writer};
-use crate::args::{SentinelFailover, SentinelFailoverTest};
+use crate::args::{SentinelFailoverArgs, SentinelFailoverTestArgs};
 use client::Address;
-use common::approval::{AffectedData, Approval, Keys, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, KeySelection, Loss, LossPermit, Plan};
 use common::{output, print_line, problems};
 use serde_json::json;
 use std::io::IsTerminal;
@@ -23,7 +23,7 @@ use survey::{Error, Interrupt, Logins, SentinelGroup, prompt};
 /// How long the clients write before the failover.
 const WARM_UP_MS: u64 = 1000;
 
-pub(super) fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &SentinelFailoverArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let seed = &args.seed.sentinel;
     let logins = args.seed.login.load()?;
     let (name, group) = healthy_group(args, &logins)?;
@@ -41,7 +41,7 @@ pub(super) fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), 
     Ok(())
 }
 
-pub(super) fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn test(args: &SentinelFailoverTestArgs, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let (seed, logins) = (&args.failover.seed.sentinel, args.failover.seed.login.load()?);
     let (name, group) = healthy_group(&args.failover, &logins)?;
@@ -65,7 +65,7 @@ pub(super) fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result
 }
 
 /// Returns the master's name and the state of its Sentinels and servers. Fails if a failover is not possible.
-fn healthy_group(args: &SentinelFailover, logins: &Logins) -> Result<(String, SentinelGroup), Error> {
+fn healthy_group(args: &SentinelFailoverArgs, logins: &Logins) -> Result<(String, SentinelGroup), Error> {
     let seed = &args.seed.sentinel;
     let name = select_master(&check::survey(seed, logins)?, args.master.as_deref())?;
     let group = handover::survey_of(&name, seed, logins)?;
@@ -86,7 +86,7 @@ pub(super) fn select_master(group: &SentinelGroup, wanted: Option<&str>) -> Resu
 
 /// Shows the plan and asks for confirmation. Scripts must pass `--yes`, because the group may be in production.
 fn approve(
-    args: &SentinelFailoverTest,
+    args: &SentinelFailoverTestArgs,
     name: &str,
     master: &Address,
     method: &FailoverMethod,
@@ -100,7 +100,7 @@ fn approve(
         return Err(Error::Usage("pass --yes to confirm".into()));
     }
     let mut plan = Plan::of_steps([step].into_iter().chain(method.warning()));
-    let writes = args.no_pause.then(|| AffectedData::LastWrites(Keys::all()));
+    let writes = args.no_pause.then(|| AffectedData::LastWrites(KeySelection::all()));
     if let Some(writes) = &writes {
         plan.steps.push("Up to ten seconds of writes from any client may be lost.".into());
         plan.losses.push(Loss::deletion(master, writes.clone(), None));

@@ -14,7 +14,7 @@
 use super::check;
 use super::writer::master_address;
 use client::{Address, Client, Info, Timeouts, printable};
-use common::approval::{AffectedData, Approval, Keys, Loss};
+use common::approval::{AffectedData, Approval, KeySelection, Loss};
 use common::print_line;
 use operations::replicas;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use survey::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
 use survey::rules::refusals::RejectedCommands;
 use survey::rules::sentinel::Findings;
 use survey::sentinel::{address_of, has_flag};
-use survey::{Error, Interrupt, Logins, SentinelGroup, aftermath};
+use survey::{Error, Interrupt, Logins, SentinelGroup, interrupt_message};
 
 /// The timeout for each phase of the failover, such as resyncing the replicas.
 const TIMEOUT_MS: u64 = 180_000;
@@ -124,14 +124,14 @@ impl Handover<'_> {
             FailoverMethod::Coordinated { .. } => self.coordinate(sentinel, interrupt)?,
             FailoverMethod::Paused(_) => self.pause_and_force(sentinel, interrupt)?,
             FailoverMethod::Forced => {
-                approval.require(&[Loss::deletion(self.old, AffectedData::LastWrites(Keys::all()), None)])?;
+                approval.require(&[Loss::deletion(self.old, AffectedData::LastWrites(KeySelection::all()), None)])?;
                 sentinel.request(&["SENTINEL", "FAILOVER", self.name])?;
                 let outcome = wait_for("a new master", TIMEOUT_MS, interrupt, || self.outcome(sentinel))?;
                 self.require_promotion(outcome, address)?
             }
         };
         let announced_ms = watch.elapsed_ms();
-        aftermath::set(format!(
+        interrupt_message::set(format!(
             "{master} is the master, and the Sentinels will reconfigure the other servers. 'balas sentinel check' \
              shows when they are done."
         ));
@@ -188,7 +188,7 @@ impl Handover<'_> {
             Err(Error::Node(error))
                 if error.address == *sentinel.address() && error.cause.code().is_empty() => {}
             Err(error) => {
-                aftermath::set("No failover was requested, and writes continue. Run the same command again.");
+                interrupt_message::set("No failover was requested, and writes continue. Run the same command again.");
                 old.request(&["CLIENT", "UNPAUSE"])?;
                 return Err(error);
             }
@@ -266,7 +266,7 @@ impl Handover<'_> {
     }
 
     fn aborted(&self, sentinel: &Address) -> Error {
-        aftermath::set("The failover was aborted. Run the same command again.");
+        interrupt_message::set("The failover was aborted. Run the same command again.");
         Error::refused(
             sentinel,
             format!("aborted the failover and still reports {}. See its log for the reason", self.old),

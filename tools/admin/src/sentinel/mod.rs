@@ -10,7 +10,7 @@ pub(crate) mod up;
 mod writer;
 
 use crate::args::SentinelCommand;
-use local::dir::Deployment;
+use local::dir::DeploymentKind;
 use survey::{Error, Interrupt};
 
 pub(crate) fn run(command: SentinelCommand) -> Result<(), Error> {
@@ -18,7 +18,7 @@ pub(crate) fn run(command: SentinelCommand) -> Result<(), Error> {
         SentinelCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
         SentinelCommand::Down(args) => local::down::run(
             &args.dir,
-            Deployment::Sentinel,
+            DeploymentKind::Sentinel,
             args.remove,
             args.consent,
             &Interrupt::catch_signals()?,

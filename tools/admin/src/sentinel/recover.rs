@@ -6,7 +6,7 @@
 use super::check;
 use super::failover::select_master;
 use super::writer::master_address;
-use crate::args::SentinelRecover;
+use crate::args::SentinelRecoverArgs;
 use crate::chosen_data::{self, COPY_TIMEOUT_MS, ShardNodeInfo};
 use client::{Address, Auth, Client, ClientError, Info, NodeError};
 use common::print_line;
@@ -20,7 +20,7 @@ use survey::{Error, Interrupt, Logins, SentinelGroup};
 const POLL_MAX_MS: u64 = 500;
 const ATTEMPTS: usize = 8;
 
-pub(super) fn run(args: &SentinelRecover, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &SentinelRecoverArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let logins = &args.seed.login.load()?;
     let group = check::survey(&args.seed.sentinel, logins)?;
     let has_winner = |view: &&View| view.servers().any(|server| is_same(&server, &args.data_from));

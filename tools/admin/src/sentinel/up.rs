@@ -8,7 +8,7 @@
 
 use super::writer::master_address;
 use super::{check, report, status};
-use crate::args::local::SentinelUp;
+use crate::args::local::SentinelUpArgs;
 use client::{Auth, Client};
 use common::{output, print_line};
 use local::dir::{DeploymentDir, Role};
@@ -27,7 +27,7 @@ const USUAL_HELLOS_MS: u64 = 2000;
 /// failover.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
-pub(crate) fn run(args: &SentinelUp, interrupt: &Interrupt) -> Result<(), Error> {
+pub(crate) fn run(args: &SentinelUpArgs, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let options = args.options();
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {

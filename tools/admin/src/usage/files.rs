@@ -1,18 +1,18 @@
 //! Estimates the memory usage of every key in a backup or in RDB files.
 
-use crate::args::memory::Memory;
+use crate::args::memory::MemoryArgs;
 use backup::args::WAIT_S;
 use backup::{Location, Record, check_value};
 use client::printable;
 use common::progress;
 use keyspace::compression::Estimator;
 use survey::Error;
-use survey::usage::{Compression, Key, Report, UsageAccumulator};
+use survey::usage::{CompressionSavings, Key, Report, UsageAccumulator};
 
 /// The memory overhead of a key's expiration time.
 const EXPIRY_BYTES: u64 = 8;
 
-pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
+pub(super) fn measure(args: &MemoryArgs) -> Result<Report, Error> {
     let sources = args.sources.iter().map(|path| Location::parse(path, args.storage, WAIT_S));
     let archive =
         backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest, args.series.as_deref())?;
@@ -43,7 +43,7 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
         })?;
     }
     let method = "Every key was counted, including keys that have since expired. Sizes are estimates of what Balas would use.";
-    let compression = Compression {
+    let compression = CompressionSavings {
         saved_bytes: 0,
         possible_saving_bytes: Some(estimator.saved_bytes(archive.files.len())),
     };

@@ -3,14 +3,14 @@
 mod files;
 mod text;
 
-use crate::args::memory::Memory;
+use crate::args::memory::MemoryArgs;
 use client::{Address, printable};
 use common::print_line;
 use common::progress;
 use survey::usage::{Options, Report, measure};
 use survey::{Error, Survey};
 
-pub(crate) fn run(args: &Memory) -> Result<(), Error> {
+pub(crate) fn run(args: &MemoryArgs) -> Result<(), Error> {
     let report = match &args.node {
         Some(_) if args.latest => {
             return Err(Error::Usage("--latest requires a directory of backups".into()));
@@ -29,7 +29,7 @@ pub(crate) fn run(args: &Memory) -> Result<(), Error> {
     Err(Error::Unhealthy(format!("the result is incomplete: {}", report.errors.join("; "))))
 }
 
-fn of_deployment(seed: &Address, args: &Memory) -> Result<Report, Error> {
+fn of_deployment(seed: &Address, args: &MemoryArgs) -> Result<Report, Error> {
     let logins = args.login.load()?;
     let (mut overview, doubt) = Survey::of_any(seed, &logins)?;
     if let Some(name) = &args.master {

@@ -4,7 +4,7 @@ use common::print_line;
 use common::progress::counted;
 use survey::table::Align::{Left, Right};
 use survey::table::{Table, bytes};
-use survey::usage::{Compression, MemoryUsage, NamedUsage, Prefix, Report};
+use survey::usage::{CompressionSavings, MemoryUsage, NamedUsage, Prefix, Report};
 
 /// The maximum number of prefixes shown under one parent.
 const PREFIXES_MAX: usize = 15;
@@ -101,7 +101,7 @@ fn print_largest(report: &Report) {
 }
 
 fn print_compression(report: &Report) {
-    let Compression { saved_bytes, possible_saving_bytes } = report.compression;
+    let CompressionSavings { saved_bytes, possible_saving_bytes } = report.compression;
     if saved_bytes > 0 {
         print_line!("value-compression saves {}. The sizes above are after compression.", bytes(saved_bytes));
     }

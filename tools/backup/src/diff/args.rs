@@ -1,10 +1,10 @@
 //! The arguments of `balas diff`.
 
-use crate::args::{Storage, WAIT_S, database_map, slot_range};
+use crate::args::{StorageArgs, WAIT_S, database_map, slot_range};
 use clap::ValueHint;
 use client::topology::SlotRange;
 use client::{ConnectionSettings, TlsFlags};
-use common::connection::SentinelLogin;
+use common::connection::SentinelLoginArgs;
 use records::DatabaseMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -67,13 +67,13 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     pub(super) master: Option<String>,
     #[command(flatten)]
-    pub(super) storage: Storage,
+    pub(super) storage: StorageArgs,
     #[command(flatten)]
     of_a: SideAOptions,
     #[command(flatten)]
     of_b: SideBOptions,
     #[command(flatten)]
-    pub(super) login: SentinelLogin,
+    pub(super) login: SentinelLoginArgs,
 }
 
 /// The settings for one side of the comparison. They override its URI and the shared options.

@@ -5,7 +5,7 @@ use crate::contents::library_name;
 use crate::index_info;
 use crate::scanning::Node;
 use client::printable;
-use persistence::index_catalog::{self, Kind};
+use persistence::index_catalog::{self, RecordKind};
 use records::{Difference, Record};
 use search::Definition;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,7 +63,7 @@ impl Definitions {
         match record {
             Record::Library(code) => drop(self.libraries.contents.insert(library_name(&code), Some(code))),
             Record::Indexes(catalog) => {
-                for (name, record) in catalog.iter(Kind::Index) {
+                for (name, record) in catalog.iter(RecordKind::Index) {
                     let words =
                         Vec::from_iter([name].into_iter().chain(record.words.iter().map(Vec::as_slice)));
                     let definition = Definition::parse(&words).ok();

@@ -17,15 +17,15 @@ use survey::Error;
 /// Number of keys read between progress updates.
 const KEYS_PER_UPDATE: u64 = 4096;
 
-pub(super) struct Files {
+pub(super) struct FileSide {
     pub archive: Archive,
     pub description: String,
     /// The definitions found in each file, filled in as the files are read.
     pub definitions: Vec<Definitions>,
 }
 
-impl Files {
-    pub(super) fn open(path: &Path, args: &Args) -> Result<Files, Error> {
+impl FileSide {
+    pub(super) fn open(path: &Path, args: &Args) -> Result<FileSide, Error> {
         let location = Location::parse(path, args.storage, args.wait)?;
         let failed = |error| location.error("read", error);
         let mut sources = vec![location.clone()];
@@ -52,7 +52,7 @@ impl Files {
         }
         let archive = series::open(&sources, is_series, args.series.as_deref().filter(|_| is_series))?;
         let description = format!("{}. {}", printable(path.display().to_string()), archive.description());
-        Ok(Files { archive, description, definitions: Vec::new() })
+        Ok(FileSide { archive, description, definitions: Vec::new() })
     }
 
     pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<KeySummaries>, Error> {

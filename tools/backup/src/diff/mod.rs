@@ -12,7 +12,7 @@
 mod args;
 mod definitions;
 mod files;
-mod judge;
+mod rechecker;
 mod progress;
 mod report;
 mod servers;
@@ -26,13 +26,13 @@ use crate::timeout::sleep;
 use args::SideSettings;
 use common::parallel::in_parallel;
 use common::{output, print_error};
-use files::Files;
-use judge::Rechecker;
+use files::FileSide;
+use rechecker::Rechecker;
 use progress::Progress;
 use protocol::slot_set::SlotSet;
 use records::{DatabaseMap, Scope};
 use report::{NAMES, Outcome, Report};
-use servers::Servers;
+use servers::LiveSide;
 use side::Side;
 use std::os::unix::ffi::OsStrExt;
 use std::process::ExitCode;
@@ -146,8 +146,8 @@ fn open(
     let has_tls = own.iter().flatten().any(|own| own.access.uses_tls());
     let open = |own: Option<SideSettings>, path| {
         Ok::<_, Error>(match own {
-            Some(own) => Side::Servers(Box::new(Servers::find(own, has_tls, args)?)),
-            None => Side::Files(Box::new(Files::open(path, args)?)),
+            Some(own) => Side::Servers(Box::new(LiveSide::find(own, has_tls, args)?)),
+            None => Side::Files(Box::new(FileSide::open(path, args)?)),
         })
     };
     let [a, b] = own;

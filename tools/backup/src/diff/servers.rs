@@ -23,7 +23,7 @@ use survey::Error;
 const SCANS_MAX: usize = 4;
 const RESCAN_PAUSE_MS: u64 = 1000;
 
-pub(super) struct Servers {
+pub(super) struct LiveSide {
     pub deployment: Deployment,
     /// Whether to read only the node that the user specified, rather than its whole cluster.
     pub only_node: bool,
@@ -38,8 +38,8 @@ pub(super) struct Servers {
     wait_s: u32,
 }
 
-impl Servers {
-    pub(super) fn find(own: SideSettings, other_has_tls: bool, args: &Args) -> Result<Servers, Error> {
+impl LiveSide {
+    pub(super) fn find(own: SideSettings, other_has_tls: bool, args: &Args) -> Result<LiveSide, Error> {
         let seed = own.access.address();
         let mut logins = args.login.load_for(own.access, other_has_tls)?;
         logins.sentinels.password =
@@ -55,7 +55,7 @@ impl Servers {
         let pace = Arc::new(RateLimiter::new(args.rate));
         let wait_s = args.wait;
         let (nodes, gaps, owners) = Default::default();
-        Ok(Servers { deployment, only_node, nodes, gaps, evictions: Vec::new(), owners, pace, wait_s })
+        Ok(LiveSide { deployment, only_node, nodes, gaps, evictions: Vec::new(), owners, pace, wait_s })
     }
 
     /// Returns the IDs of the nodes of the cluster.
@@ -104,7 +104,7 @@ impl Servers {
     /// Runs `step` on the current masters. After a transient error, rediscovers the masters and retries.
     pub(super) fn retry<T>(
         &mut self,
-        mut step: impl FnMut(&mut Servers) -> Result<T, Error>,
+        mut step: impl FnMut(&mut LiveSide) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let mut timeout = RetryDeadline::new(self.wait_s);
         loop {
@@ -212,7 +212,7 @@ impl Servers {
 
     /// Reads the given `(database, key)` pairs, and returns the results in the same order.
     pub(super) fn read_keys(&mut self, keys: &[(u64, &[u8])]) -> Result<Vec<KeyReading>, Error> {
-        self.retry(|Servers { nodes, .. }| {
+        self.retry(|LiveSide { nodes, .. }| {
             let mut groups = BTreeMap::<_, Vec<usize>>::new();
             for (at, (db, key)) in keys.iter().enumerate() {
                 let slot = Slot::of(key);

@@ -1,21 +1,21 @@
 //! One side of a comparison.
 
 use super::definitions::Definitions;
-use super::files::Files;
+use super::files::FileSide;
 use super::progress::Progress;
-use super::servers::Servers;
+use super::servers::LiveSide;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::{KeySummaries, Scope};
 use survey::Error;
 
 pub(super) enum Side {
-    Files(Box<Files>),
-    Servers(Box<Servers>),
+    Files(Box<FileSide>),
+    Servers(Box<LiveSide>),
 }
 
 impl Side {
-    pub(super) fn servers(&self) -> Option<&Servers> {
+    pub(super) fn servers(&self) -> Option<&LiveSide> {
         if let Side::Servers(servers) = self { Some(servers) } else { None }
     }
 

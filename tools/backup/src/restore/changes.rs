@@ -1,35 +1,35 @@
 //! Works out the changes that a restore will make to its target, and which data the files and options permit it to
 //! destroy.
 
-use super::census::AffectedKeys;
-use super::indexes::Indexes;
-use super::libraries::Libraries;
+use super::affected_keys::AffectedKeys;
+use super::indexes::IndexRestorePlan;
+use super::libraries::LibraryRestorePlan;
 use super::target::Target;
 use super::{ExistingKeysPolicy, RestoreJob};
-use common::approval::{AffectedData, Effect, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, LossKind, Loss, LossPermit, Plan};
 use common::progress::counted;
 use survey::Error;
 
 pub(super) struct RestoreChanges {
     pub census: AffectedKeys,
-    pub libraries: Libraries,
-    pub indexes: Indexes,
+    pub libraries: LibraryRestorePlan,
+    pub indexes: IndexRestorePlan,
 }
 
 impl RestoreChanges {
     pub(super) fn find(target: &mut Target, job: &RestoreJob) -> Result<RestoreChanges, Error> {
-        let libraries = target.retry(|target| Libraries::compare(target, job))?;
-        let indexes = target.retry(|target| Indexes::compare(target, job))?;
+        let libraries = target.retry(|target| LibraryRestorePlan::compare(target, job))?;
+        let indexes = target.retry(|target| IndexRestorePlan::compare(target, job))?;
         Ok(RestoreChanges { census: AffectedKeys::take(target, job, &indexes)?, libraries, indexes })
     }
 
     /// Returns the restore's effect on existing keys. Even `Refuse` mode can overwrite keys: clients may have written
     /// to the initially empty target before an interrupted restore resumes.
-    fn effect(&self, job: &RestoreJob) -> Option<Effect> {
+    fn effect(&self, job: &RestoreJob) -> Option<LossKind> {
         match job.mode {
             ExistingKeysPolicy::Refuse if self.census.databases.is_empty() => None,
-            ExistingKeysPolicy::Refuse | ExistingKeysPolicy::Merge => Some(Effect::Overwrite),
-            ExistingKeysPolicy::Replace => Some(Effect::Delete),
+            ExistingKeysPolicy::Refuse | ExistingKeysPolicy::Merge => Some(LossKind::Overwrite),
+            ExistingKeysPolicy::Replace => Some(LossKind::Delete),
         }
     }
 
@@ -57,7 +57,7 @@ impl RestoreChanges {
     /// Lists the keys that will be lost. `--replace` guarantees that no old key remains, so the list includes keys in
     /// `doubtful` slots, which the files might not cover. The `LossPermit` excludes those slots, so the plan is
     /// rejected if they contain any keys.
-    fn lost_keys(&self, target: &Target, job: &RestoreJob, effect: Effect) -> Vec<Loss> {
+    fn lost_keys(&self, target: &Target, job: &RestoreJob, effect: LossKind) -> Vec<Loss> {
         let mut losses = Vec::new();
         for master in &target.masters {
             let loss = |slots| {
@@ -83,10 +83,10 @@ impl RestoreChanges {
         let mut allowed = Vec::from_iter(self.effect(job).map(|effect| (effect, keys)));
         if job.scope.is_whole {
             let names = job.contents.libraries.keys();
-            allowed.extend(names.map(|name| (Effect::Overwrite, AffectedData::Library(name.clone()))));
+            allowed.extend(names.map(|name| (LossKind::Overwrite, AffectedData::Library(name.clone()))));
         }
         if job.replaces_documents() {
-            allowed.extend(self.indexes.lost().map(|index| (Effect::Delete, index)));
+            allowed.extend(self.indexes.lost().map(|index| (LossKind::Delete, index)));
         }
         let advice = if job.mode == ExistingKeysPolicy::Replace {
             "The files have no keys in these slots and may come from other shards. Specify the slots to replace \

@@ -7,7 +7,7 @@
 use super::RestoreJob;
 use super::raised_limit::OriginalMaxmemory;
 use super::target::{Master, Target};
-use crate::contents::Position;
+use crate::contents::ValuePosition;
 use crate::deployment::with_short_timeout;
 use client::{Client, Value};
 use common::parallel::in_parallel;
@@ -26,7 +26,7 @@ pub(super) struct Checkpoint {
     /// The run IDs of the masters that received the keys.
     pub masters: Vec<String>,
     /// The position of the last restored key.
-    pub done: Position,
+    pub done: ValuePosition,
     /// The number of keys restored so far.
     pub keys: u64,
     /// When the checkpoint was written, according to the target's clock.
@@ -59,7 +59,7 @@ impl Checkpoint {
         if self.job == job.id() || self.scope == job.scope.id() || job.scope.has_all_keys() {
             return other;
         }
-        Some(Box::new(Checkpoint { done: Position::default(), keys: 0, other, ..self.clone() }))
+        Some(Box::new(Checkpoint { done: ValuePosition::default(), keys: 0, other, ..self.clone() }))
     }
 
     pub(super) fn write(&mut self, target: &mut Target) -> Result<(), Error> {

@@ -5,10 +5,10 @@ use super::{ExistingKeysPolicy, RestoreJob};
 use crate::contents::ArchiveContents;
 use client::printable;
 use common::progress::counted;
-use persistence::rdb::{Recipient, library};
+use persistence::rdb::{TargetServer, library};
 use protocol::Slot;
 use records::CHECKPOINT_KEY;
-use survey::{Error, InSync, InSyncStatus};
+use survey::{Error, SyncReplicationInfo, InSyncStatus};
 
 /// Fails if `mode` requires an empty target but the target has keys. `is_unfinished` says whether the target has an
 /// unfinished restore with different files or options, which the error then mentions.
@@ -55,7 +55,7 @@ pub(super) fn can_hold(target: &mut Target, job: &RestoreJob) -> Result<(), Erro
 pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
     let may_refuse = |Master { info, .. }: &Master| {
         info.number("min_slaves_good_slaves").is_some()
-            || InSync::of(info).status == InSyncStatus::TooFew
+            || SyncReplicationInfo::of(info).status == InSyncStatus::TooFew
             || [info.text("aof_last_write_status"), info.text("rdb_last_bgsave_status")].contains(&"err")
     };
     let is_cluster = target.is_cluster();
@@ -105,13 +105,13 @@ fn refusal(master: &mut Master, job: &RestoreJob) -> Result<Option<String>, Erro
     }
     if let Some((_, key)) =
         forms.iter().find(|(form, _)| form.oldest_dialect() == persistence::Dialect::Redis812)
-        && master.recipient == Recipient::Balas
+        && master.recipient == TargetServer::Balas
         && lacks_command(master, "SPEXPIREAT")
     {
         return Ok(Some(format!("the key '{}' requires a newer release of Balas", printable(key))));
     }
     let is_redis =
-        matches!(master.recipient, Recipient::Stock(_)) && master.info.text("valkey_version").is_empty();
+        matches!(master.recipient, TargetServer::Stock(_)) && master.info.text("valkey_version").is_empty();
     let mut libraries = libraries.iter().filter(|_| is_redis && job.selection.pattern.is_none());
     if let Some((name, _)) = libraries.find(|(_, code)| library::needs_server_global(code)) {
         return Ok(Some(format!(

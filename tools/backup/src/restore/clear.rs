@@ -6,7 +6,7 @@ use super::checkpoint::Checkpoint;
 use super::target::{Master, Target};
 use crate::timeout::sleep;
 use client::Info;
-use common::approval::{Approval, Effect};
+use common::approval::{Approval, LossKind};
 use common::parallel::in_parallel;
 use protocol::Slot;
 use records::CHECKPOINT_KEY;
@@ -23,7 +23,7 @@ pub(super) fn run(
     may_flush: bool,
     approval: &Approval,
 ) -> Result<(), Error> {
-    job.require(target, Effect::Delete, approval)?;
+    job.require(target, LossKind::Delete, approval)?;
     let in_key = target.needs_key().then_some(checkpoint);
     in_parallel(target.claimed(), |master| {
         if !(job.replaces_all() && may_flush && flush(master, in_key)?) {

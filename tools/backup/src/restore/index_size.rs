@@ -1,10 +1,10 @@
 //! Estimates the memory usage of search indexes by building sample indexes from the first documents destined for each
 //! master.
 
-use super::indexes::Indexes;
+use super::indexes::IndexRestorePlan;
 use super::target::Target;
 use super::{ExistingKeysPolicy, RestoreJob, compare};
-use common::approval::Keys;
+use common::approval::KeySelection;
 use keyspace::Type;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
@@ -12,7 +12,7 @@ use persistence::rdb::{RawKey, ValueBody};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::ReadError;
-use search::{Definition, Document, Index, KeyType, Source};
+use search::{Definition, Document, Index, KeyType, SourceValue};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use survey::Error;
@@ -23,20 +23,20 @@ const SAMPLES_BYTES_MAX: usize = 64 << 20;
 const USUAL_DOCUMENT_BYTES: u64 = 500;
 
 /// Identifies a shard by its first slot, which survives a failover.
-type Shard = u16;
+type ShardId = u16;
 
 /// Returns the estimated memory usage of the indexes on each master, in bytes.
 pub(super) fn measure(
     target: &mut Target,
     job: &RestoreJob,
-    indexes: &Indexes,
-) -> Result<BTreeMap<Shard, u64>, Error> {
+    indexes: &IndexRestorePlan,
+) -> Result<BTreeMap<ShardId, u64>, Error> {
     let definitions: Vec<Arc<Definition>> = indexes.resulting.iter().cloned().map(Arc::new).collect();
     if definitions.is_empty() {
         return Ok(BTreeMap::new());
     }
     let firsts: Vec<_> = target.masters.iter().map(|master| master.slots.numbers().next()).collect();
-    let shards: Vec<Shard> = Slot::all()
+    let shards: Vec<ShardId> = Slot::all()
         .map(|slot| target.owner_of(slot).ok().and_then(|at| firsts[at]).unwrap_or(slot.get()))
         .collect();
     // A new index also covers the existing documents that the target keeps. Estimate their cost from the documents in
@@ -85,8 +85,8 @@ fn count_kept(
     target: &mut Target,
     job: &RestoreJob,
     samples: &[SampleIndex],
-    shards: &[Shard],
-) -> Result<BTreeMap<(Shard, usize), i64>, Error> {
+    shards: &[ShardId],
+) -> Result<BTreeMap<(ShardId, usize), i64>, Error> {
     if samples.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -102,7 +102,7 @@ fn count_kept(
     let mut counts = target.retry(|target| {
         let mut counts = BTreeMap::new();
         for master in &mut target.masters {
-            let keys = Keys {
+            let keys = KeySelection {
                 db: Some(0),
                 slots: master.slots.without(&deleted).numbers().collect(),
                 pattern: None,
@@ -157,11 +157,11 @@ impl SampleIndex {
         entry.make_fields_shareable(self.definition.shared_hash_fields());
         self.hash_growth_bytes += entry.memory_bytes().saturating_sub(loaded_bytes);
         let mut put =
-            |source: Source<'_>| self.index.put(&raw.key, Document::extract(&self.definition, source));
+            |source: SourceValue<'_>| self.index.put(&raw.key, Document::extract(&self.definition, source));
         if let Some(hash) = entry.collection::<HashValue>() {
-            put(Source::Hash { hash: &hash, now_ms: 0 });
+            put(SourceValue::Hash { hash: &hash, now_ms: 0 });
         } else if let Some(json) = entry.collection::<JsonValue>() {
-            put(Source::Json(json.root()));
+            put(SourceValue::Json(json.root()));
         }
         self.growth.push((sampled + raw.bytes, (self.index.memory_bytes() + self.hash_growth_bytes) as u64));
         Ok(())

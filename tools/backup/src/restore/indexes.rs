@@ -6,16 +6,16 @@ use super::target::Target;
 use super::{ExistingKeysPolicy, RestoreJob};
 use crate::index_info;
 use client::{Value, field, printable};
-use common::approval::{AffectedData, Approval, Effect, Loss, Plan};
+use common::approval::{AffectedData, Approval, LossKind, Loss, Plan};
 use common::print_line;
-use persistence::index_catalog::{Catalog, Kind};
-use persistence::rdb::Recipient;
+use persistence::index_catalog::{Catalog, RecordKind};
+use persistence::rdb::TargetServer;
 use search::Definition;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 
 #[derive(Default)]
-pub(super) struct Indexes {
+pub(super) struct IndexRestorePlan {
     /// The target's existing indexes, keyed by name. The definitions include only the options that FT.INFO reports.
     present: BTreeMap<Vec<u8>, Option<Definition>>,
     /// The indexes that the target has after the restore.
@@ -30,12 +30,12 @@ pub(super) struct Indexes {
     losses: Vec<Loss>,
 }
 
-impl Indexes {
-    pub(super) fn compare(target: &mut Target, job: &RestoreJob) -> Result<Indexes, Error> {
-        let mut indexes = Indexes::default();
+impl IndexRestorePlan {
+    pub(super) fn compare(target: &mut Target, job: &RestoreJob) -> Result<IndexRestorePlan, Error> {
+        let mut indexes = IndexRestorePlan::default();
         let saved = &job.contents.indexes;
         let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
-        let wanted = saved.iter(Kind::Index).filter(|_| are_wanted);
+        let wanted = saved.iter(RecordKind::Index).filter(|_| are_wanted);
         let mut is_listed = true;
         let names = match call(target, &[b"FT._LIST"])? {
             Ok(names) => names.items().iter().filter_map(Value::bytes).map(Vec::from).collect(),
@@ -49,7 +49,7 @@ impl Indexes {
             }
         };
         indexes.are_restored = are_wanted;
-        let is_balas = target.masters[0].recipient == Recipient::Balas;
+        let is_balas = target.masters[0].recipient == TargetServer::Balas;
         let flush_drops = job.replaces_all() && !(target.is_cluster() && is_balas);
         // Keep the target's indexes if the files come from Redis or Valkey and may contain those indexes in an
         // unreadable form.
@@ -87,7 +87,7 @@ impl Indexes {
                 ),
                 _ => None,
             };
-            if let Some(effect) = Indexes::effect_on(name, is_equal, drops_others, job) {
+            if let Some(effect) = IndexRestorePlan::effect_on(name, is_equal, drops_others, job) {
                 let node = target.masters[0].address().clone();
                 indexes.losses.push(Loss { node, effect, data: data(name), keys: None });
             } else {
@@ -140,14 +140,14 @@ impl Indexes {
         is_equal: Option<bool>,
         drops_others: bool,
         job: &RestoreJob,
-    ) -> Option<Effect> {
+    ) -> Option<LossKind> {
         let is_saved =
-            [Kind::Index, Kind::Alias].iter().any(|kind| job.contents.indexes.get(*kind, name).is_some());
+            [RecordKind::Index, RecordKind::Alias].iter().any(|kind| job.contents.indexes.get(*kind, name).is_some());
         match job.mode {
             _ if !job.has_all_documents() || is_equal == Some(true) => None,
-            ExistingKeysPolicy::Refuse if is_equal == Some(false) => Some(Effect::Overwrite),
-            ExistingKeysPolicy::Replace if is_saved => Some(Effect::Overwrite),
-            ExistingKeysPolicy::Replace if drops_others => Some(Effect::Delete),
+            ExistingKeysPolicy::Refuse if is_equal == Some(false) => Some(LossKind::Overwrite),
+            ExistingKeysPolicy::Replace if is_saved => Some(LossKind::Overwrite),
+            ExistingKeysPolicy::Replace if drops_others => Some(LossKind::Delete),
             _ => None,
         }
     }
@@ -171,7 +171,7 @@ impl Indexes {
     }
 
     /// Creates the indexes. If the target rejects a definition, prints a message and continues, because restoring the
-    /// keys matters more. [`Indexes::check_created`] returns the error later.
+    /// keys matters more. [`IndexRestorePlan::check_created`] returns the error later.
     pub(super) fn create(
         &self,
         target: &mut Target,
@@ -186,7 +186,7 @@ impl Indexes {
         let replaces = job.replaces_documents();
         // Remove any alias that has a saved index's name. Ignore error replies here and below, because FLUSHALL or an
         // earlier attempt may already have removed the name.
-        for (name, _) in saved.iter(Kind::Index).filter(|_| replaces) {
+        for (name, _) in saved.iter(RecordKind::Index).filter(|_| replaces) {
             let _ = call(target, &[b"FT.ALIASDEL", name])?;
         }
         let mut kept = BTreeSet::from_iter(self.present.keys().map(Vec::as_slice));
@@ -202,13 +202,13 @@ impl Indexes {
         }
         let alias = if replaces { "FT.ALIASUPDATE" } else { "FT.ALIASADD" };
         for (kind, what, command) in
-            [(Kind::Index, "search index", "FT.CREATE"), (Kind::Alias, "alias", alias)]
+            [(RecordKind::Index, "search index", "FT.CREATE"), (RecordKind::Alias, "alias", alias)]
         {
             // Also try to create the indexes that were kept, because a master restart may have lost them.
             for (name, record) in saved.iter(kind).filter(|(name, _)| !self.left_out.contains(*name)) {
                 if let Err(refusal) = call(target, &with_words(&[command.as_bytes(), name], &record.words))?
                     && !kept.contains(name)
-                    && (kind == Kind::Index || resolve(target, name)?.as_ref() != record.words.first())
+                    && (kind == RecordKind::Index || resolve(target, name)?.as_ref() != record.words.first())
                 {
                     print_line!("{}", not_created(what, name, &refusal));
                 }
@@ -225,14 +225,14 @@ impl Indexes {
             Ok::<_, Error>(())
         };
         for name in saved.dictionary_names() {
-            let list = saved.list(Kind::Dictionary, name);
+            let list = saved.list(RecordKind::Dictionary, name);
             add("dictionary", [b"FT.DICTADD", name].into_iter().chain(list.terms()).collect())?;
         }
         let is_saved = |index: &&Definition| {
-            saved.get(Kind::Index, index.name()).is_some_and(|record| record.words == index.arguments()[1..])
+            saved.get(RecordKind::Index, index.name()).is_some_and(|record| record.words == index.arguments()[1..])
         };
         for name in self.resulting.iter().filter(is_saved).map(Definition::name) {
-            for (group, terms) in saved.list(Kind::Synonyms, name).terms_by_group() {
+            for (group, terms) in saved.list(RecordKind::Synonyms, name).terms_by_group() {
                 add("synonym group of", [&[b"FT.SYNUPDATE", name, group], &terms[..]].concat())?;
             }
         }
@@ -243,10 +243,10 @@ impl Indexes {
     /// been replaced.
     pub(super) fn check_created(&self, target: &mut Target, job: &RestoreJob) -> Result<(), Error> {
         let replaces = job.replaces_documents();
-        let names = job.contents.indexes.iter(Kind::Index).map(|(name, _)| name);
+        let names = job.contents.indexes.iter(RecordKind::Index).map(|(name, _)| name);
         for name in names.filter(|name| self.are_restored && !self.left_out.contains(*name)) {
             let saved = definition_in(&job.contents.indexes, name);
-            let saved = saved.filter(|_| replaces && target.masters[0].recipient == Recipient::Balas);
+            let saved = saved.filter(|_| replaces && target.masters[0].recipient == TargetServer::Balas);
             let is_there = match call(target, &[b"FT.INFO", name])? {
                 Ok(info) => saved.is_none_or(|saved| index_info::describes(&info, &saved)),
                 // Skip the check if the user is not permitted to run search commands.
@@ -270,7 +270,7 @@ impl Indexes {
 /// for FT._LIST, which requires `@admin`.
 fn saved_names_in_use(target: &mut Target, job: &RestoreJob) -> Result<Vec<Vec<u8>>, Error> {
     let mut names = Vec::new();
-    for (name, _) in [Kind::Index, Kind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind)) {
+    for (name, _) in [RecordKind::Index, RecordKind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind)) {
         names.extend(resolve(target, name)?.filter(|index| index == name));
     }
     Ok(names)
@@ -280,13 +280,13 @@ fn saved_names_in_use(target: &mut Target, job: &RestoreJob) -> Result<Vec<Vec<u
 /// alias to a different index.
 fn replaced_aliases(target: &mut Target, job: &RestoreJob) -> Result<Vec<Loss>, Error> {
     let mut losses = Vec::new();
-    for kind in [Kind::Index, Kind::Alias] {
+    for kind in [RecordKind::Index, RecordKind::Alias] {
         for (name, record) in job.contents.indexes.iter(kind) {
-            let saved = record.words.first().filter(|_| kind == Kind::Alias);
+            let saved = record.words.first().filter(|_| kind == RecordKind::Alias);
             if resolve(target, name)?.is_some_and(|index| index != name && Some(&index) != saved) {
                 let node = target.masters[0].address().clone();
                 let data = AffectedData::Alias(name.to_vec());
-                losses.push(Loss { node, effect: Effect::Overwrite, data, keys: None });
+                losses.push(Loss { node, effect: LossKind::Overwrite, data, keys: None });
             }
         }
     }
@@ -300,7 +300,7 @@ fn resolve(target: &mut Target, name: &[u8]) -> Result<Option<Vec<u8>>, Error> {
 }
 
 fn definition_in(catalog: &Catalog, name: &[u8]) -> Option<Definition> {
-    Definition::parse(&with_words(&[name], &catalog.get(Kind::Index, name)?.words)).ok()
+    Definition::parse(&with_words(&[name], &catalog.get(RecordKind::Index, name)?.words)).ok()
 }
 
 fn is_forbidden(error: &Error) -> bool {

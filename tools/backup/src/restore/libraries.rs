@@ -3,13 +3,13 @@
 use super::RestoreJob;
 use super::target::{Master, Target};
 use client::printable;
-use common::approval::{AffectedData, Approval, Effect, Loss, Plan};
+use common::approval::{AffectedData, Approval, LossKind, Loss, Plan};
 use persistence::rdb::functions;
 use protocol::slot_set::SlotSet;
 use survey::Error;
 
 #[derive(Default)]
-pub(super) struct Libraries {
+pub(super) struct LibraryRestorePlan {
     /// The code of each library to load.
     codes: Vec<Vec<u8>>,
     /// The slots whose masters receive the libraries.
@@ -19,9 +19,9 @@ pub(super) struct Libraries {
     losses: Vec<Loss>,
 }
 
-impl Libraries {
-    pub(super) fn compare(target: &mut Target, job: &RestoreJob) -> Result<Libraries, Error> {
-        let mut libraries = Libraries { slots: job.scope.with_doubtful(), ..Libraries::default() };
+impl LibraryRestorePlan {
+    pub(super) fn compare(target: &mut Target, job: &RestoreJob) -> Result<LibraryRestorePlan, Error> {
+        let mut libraries = LibraryRestorePlan { slots: job.scope.with_doubtful(), ..LibraryRestorePlan::default() };
         if job.scope.pattern.is_some() || job.contents.libraries.is_empty() {
             return Ok(libraries);
         }
@@ -43,7 +43,7 @@ impl Libraries {
                 }
                 let node = master.address().clone();
                 let data = AffectedData::Library(name.clone());
-                libraries.losses.push(Loss { node, effect: Effect::Overwrite, data, keys: None });
+                libraries.losses.push(Loss { node, effect: LossKind::Overwrite, data, keys: None });
             }
             libraries.codes.push(code.clone());
         }

@@ -4,8 +4,8 @@ use super::checkpoint::Checkpoint;
 use super::target::{SentBatch, Target};
 use super::{ExistingKeysPolicy, RestoreJob, large};
 use crate::archive::RdbFile;
-use crate::contents::Position;
-use common::approval::{Approval, Effect};
+use crate::contents::ValuePosition;
+use common::approval::{Approval, LossKind};
 use common::progress;
 use indicatif::ProgressBar;
 use persistence::rdb::ValueBody;
@@ -20,8 +20,8 @@ struct Loader<'l> {
     checkpoint: &'l mut Checkpoint,
     batch: Batch,
     /// The position of the last key in `batch`.
-    last: Position,
-    running: Option<(Batch, SentBatch, Position)>,
+    last: ValuePosition,
+    running: Option<(Batch, SentBatch, ValuePosition)>,
     unreplicated_bytes: usize,
     payload: Vec<u8>,
 }
@@ -33,7 +33,7 @@ pub(super) fn run(
     approval: &Approval,
 ) -> Result<(), Error> {
     if job.mode == ExistingKeysPolicy::Merge {
-        job.require(target, Effect::Overwrite, approval)?;
+        job.require(target, LossKind::Overwrite, approval)?;
     }
     target.timeout.bar = progress::of_keys("restoring", job.contents.keys).with_position(checkpoint.keys);
     let done = checkpoint.done;
@@ -57,7 +57,7 @@ pub(super) fn run(
 }
 
 impl Loader<'_> {
-    fn add(&mut self, file: &RdbFile, key: &Key<'_>, position: Position) -> Result<(), ReadError> {
+    fn add(&mut self, file: &RdbFile, key: &Key<'_>, position: ValuePosition) -> Result<(), ReadError> {
         let (raw, ValueBody::Small(value)) = (&key.raw, key.raw.body) else {
             self.drain()?;
             large::send(self.target, file, key)?;
@@ -99,7 +99,7 @@ impl Loader<'_> {
         self.complete()
     }
 
-    fn note_done(&mut self, last: Position, keys: u64, bytes: usize) -> Result<(), Error> {
+    fn note_done(&mut self, last: ValuePosition, keys: u64, bytes: usize) -> Result<(), Error> {
         (self.checkpoint.done, self.checkpoint.keys) = (last, self.checkpoint.keys + keys);
         self.checkpoint.write(self.target)?;
         self.target.timeout.bar.inc(keys);

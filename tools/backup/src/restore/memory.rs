@@ -11,7 +11,7 @@ use client::Info;
 use common::print_error;
 use common::progress::counted;
 use persistence::Dialect;
-use persistence::rdb::Recipient;
+use persistence::rdb::TargetServer;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::CHECKPOINT_KEY;
@@ -131,7 +131,7 @@ fn find_room(
         let lost_keys = changes.census.of(master.slots.numbers()).keys;
         let keeps_keys = keeps_keys(master, job, changes, has_checkpoint);
         // Balas reports a key's memory without allocator rounding, so measure the replacement keys the same way.
-        let is_rounded = !keeps_keys || lost_keys == 0 || master.recipient != Recipient::Balas;
+        let is_rounded = !keeps_keys || lost_keys == 0 || master.recipient != TargetServer::Balas;
         let slots = Vec::from_iter(master.slots.iter().map(|slot| &job.contents.slots[slot.index()]));
         let measured = room.measurements.of(master).cloned().unwrap_or_default();
         let estimated = slots
@@ -247,10 +247,10 @@ fn allocated(index_bytes: u64) -> u64 {
 /// of a Balas entry.
 fn overheads(master: &Master) -> (u64, u64, u64) {
     match master.recipient {
-        Recipient::Balas => (18, 12, 0),
-        Recipient::Stock(Dialect::Redis70 | Dialect::Redis72 | Dialect::Redis74) => (64, 40, 48),
-        Recipient::Stock(Dialect::Redis88 | Dialect::Redis812) => (44, 32, 32),
-        Recipient::Stock(_) => (24, 24, 16),
+        TargetServer::Balas => (18, 12, 0),
+        TargetServer::Stock(Dialect::Redis70 | Dialect::Redis72 | Dialect::Redis74) => (64, 40, 48),
+        TargetServer::Stock(Dialect::Redis88 | Dialect::Redis812) => (44, 32, 32),
+        TargetServer::Stock(_) => (24, 24, 16),
     }
 }
 

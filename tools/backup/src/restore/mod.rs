@@ -3,7 +3,7 @@
 //!
 //! **Invariant:** sending a key is idempotent, so an interrupted restore can safely resume from its last checkpoint.
 
-mod census;
+mod affected_keys;
 mod changes;
 mod checkpoint;
 mod checks;
@@ -23,7 +23,7 @@ mod scope;
 mod target;
 
 use crate::archive::Archive;
-use crate::args::Restore;
+use crate::args::RestoreArgs;
 use crate::contents::ArchiveContents;
 use crate::deployment::Deployment;
 use crate::lease::Stage;
@@ -32,7 +32,7 @@ use crate::series;
 use changes::RestoreChanges;
 use checkpoint::Checkpoint;
 use client::RestoreState;
-use common::approval::{AffectedData, Approval, Effect, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, LossKind, Loss, LossPermit, Plan};
 use common::progress::counted;
 use common::{print_error, print_line};
 use protocol::Slot;
@@ -123,7 +123,7 @@ impl RestoreJob {
     }
 
     /// Fails unless the approved plan includes `effect` for the keys in scope.
-    fn require(&self, target: &Target, effect: Effect, approval: &Approval) -> Result<(), Error> {
+    fn require(&self, target: &Target, effect: LossKind, approval: &Approval) -> Result<(), Error> {
         for master in target.masters.iter().filter(|master| master.slots.count_common(&self.scope.slots) > 0)
         {
             let data = AffectedData::Keys(self.scope.keys_in(&self.scope.slots.and(&master.slots)));
@@ -156,7 +156,7 @@ impl RestoreJob {
 }
 
 /// Returns the database to restore into, or `None` if all databases are restored.
-fn database(args: &Restore) -> Result<Option<u64>, Error> {
+fn database(args: &RestoreArgs) -> Result<Option<u64>, Error> {
     let db = args.access.login.servers.defaults.database.map(u64::try_from).transpose();
     match (db.map_err(|_| Error::Usage(client::UriError::Database.to_string()))?, args.map_db) {
         (Some(db), Some(map)) if db != map.to => Err(Error::Usage(format!(
@@ -167,7 +167,7 @@ fn database(args: &Restore) -> Result<Option<u64>, Error> {
     }
 }
 
-fn open(args: &Restore) -> Result<Archive, Error> {
+fn open(args: &RestoreArgs) -> Result<Archive, Error> {
     let sources: Vec<_> =
         args.sources.iter().map(|path| args.access.location(path)).collect::<Result<_, _>>()?;
     let mut archive = series::open(&sources, args.latest, args.access.series.as_deref())?;
@@ -179,7 +179,7 @@ fn open(args: &Restore) -> Result<Archive, Error> {
 }
 
 /// Verifies the files, connects to the target, and determines which slots and databases the restore covers.
-fn prepare(args: &Restore) -> Result<(Target, RestoreJob), Error> {
+fn prepare(args: &RestoreArgs) -> Result<(Target, RestoreJob), Error> {
     let db = database(args)?;
     let archive = open(args)?;
     print_line!("{}", archive.description());
@@ -218,7 +218,7 @@ fn prepare(args: &Restore) -> Result<(Target, RestoreJob), Error> {
     Ok((target, RestoreJob { archive, selection, contents, scope, mode, map: args.map_db }))
 }
 
-pub fn run(args: &Restore) -> Result<(), Error> {
+pub fn run(args: &RestoreArgs) -> Result<(), Error> {
     if args.abandon {
         return abandon(args);
     }
@@ -256,7 +256,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     Ok(())
 }
 
-fn abandon(args: &Restore) -> Result<(), Error> {
+fn abandon(args: &RestoreArgs) -> Result<(), Error> {
     let mut deployment = Deployment::find(&args.access)?;
     deployment.enter_cluster()?;
     let mut target = Target::open(deployment, args.access.wait)?;

@@ -2,11 +2,11 @@
 
 use super::target::Target;
 use crate::archive::Archive;
-use crate::args::Restore;
+use crate::args::RestoreArgs;
 use crate::contents::ArchiveContents;
 use crate::manifest::hex;
 use client::topology::SlotRange;
-use common::approval::Keys;
+use common::approval::KeySelection;
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::Selection;
@@ -35,7 +35,7 @@ impl Scope {
         archive: &Archive,
         contents: &ArchiveContents,
         selection: &Selection,
-        args: &Restore,
+        args: &RestoreArgs,
         target: &Target,
     ) -> Scope {
         let claimed = archive.slots().and(&selection.slots);
@@ -76,8 +76,8 @@ impl Scope {
     }
 
     /// Returns a selector for the keys in `slots` that match this scope's database and pattern.
-    pub(super) fn keys_in(&self, slots: &SlotSet) -> Keys {
-        Keys { db: self.db, slots: slots.numbers().collect(), pattern: self.pattern.clone() }
+    pub(super) fn keys_in(&self, slots: &SlotSet) -> KeySelection {
+        KeySelection { db: self.db, slots: slots.numbers().collect(), pattern: self.pattern.clone() }
     }
 }
 

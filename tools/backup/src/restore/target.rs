@@ -12,11 +12,11 @@ use crate::deployment::{
 use crate::timeout::{RetryDeadline, unix_ms};
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value, field};
-use common::approval::Keys;
+use common::approval::KeySelection;
 use common::parallel::in_parallel;
 use operations::cluster::view_of;
-use persistence::rdb::Recipient;
-use persistence::{Dialect, Fork};
+use persistence::rdb::TargetServer;
+use persistence::{Dialect, ServerFamily};
 use protocol::reply::write_command;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
@@ -37,7 +37,7 @@ pub(super) struct Master {
     /// The INFO reply from when the connection was opened.
     pub info: Info,
     pub slots: SlotSet,
-    pub recipient: Recipient,
+    pub recipient: TargetServer,
     /// Whether the restore writes to this master.
     pub is_claimed: bool,
     /// How far a restore may exceed this master's `maxmemory`. `None` if RESTORE-STATE is unsupported or denied.
@@ -138,7 +138,7 @@ impl Master {
     /// key. `take` receives the database, the key and the reply.
     pub(super) fn call_for_keys(
         &mut self,
-        keys: &Keys,
+        keys: &KeySelection,
         command: &[&[u8]],
         mut take: impl FnMut(u64, &[u8], Value),
     ) -> Result<(), Error> {
@@ -189,18 +189,18 @@ impl Master {
     }
 }
 
-fn recipient(address: &Address, info: &Info) -> Result<Recipient, Error> {
+fn recipient(address: &Address, info: &Info) -> Result<TargetServer, Error> {
     if info.is_balas() {
-        return Ok(Recipient::Balas);
+        return Ok(TargetServer::Balas);
     }
     let (fork, version) = match info.text("valkey_version") {
-        "" => (Fork::Redis, info.text("redis_version")),
-        version => (Fork::Valkey, version),
+        "" => (ServerFamily::Redis, info.text("redis_version")),
+        version => (ServerFamily::Valkey, version),
     };
     let is_recent = version.split('.').next().and_then(|major| major.parse::<u32>().ok()) >= Some(7);
     let dialect = Dialect::of_server(fork, version.as_bytes()).filter(|_| is_recent);
     dialect
-        .map(Recipient::Stock)
+        .map(TargetServer::Stock)
         .ok_or_else(|| Error::Usage(format!("{address} is not Balas, Valkey or Redis 7 or later")))
 }
 

@@ -1,7 +1,7 @@
 //! Downloads a node's snapshot with PSYNC, as a replica would, validating it while writing it to a file.
 
 use super::directory::Directory;
-use super::source::{Deadline, Position, Source};
+use super::source::{Deadline, ReplicationPosition, SyncSource};
 use crate::manifest::{ManifestFile, hex};
 use crate::storage::NewFile;
 use crate::timeout;
@@ -38,7 +38,7 @@ impl<'t> DownloadContext<'t> {
         DownloadContext { directory, bar, has_failed: AtomicBool::new(false) }
     }
 
-    pub(super) fn expect(&self, source: &Source) {
+    pub(super) fn expect(&self, source: &SyncSource) {
         self.bar.inc_length(source.keys());
     }
 
@@ -70,11 +70,11 @@ impl<'t> DownloadContext<'t> {
 /// A snapshot download in progress.
 pub(super) struct Download<'d> {
     link: Link<'d>,
-    position: Position,
+    position: ReplicationPosition,
 }
 
 struct Link<'l> {
-    source: Source,
+    source: SyncSource,
     node: Address,
     transfers: &'l DownloadContext<'l>,
 }
@@ -82,7 +82,7 @@ struct Link<'l> {
 impl<'d> Download<'d> {
     /// Sends PSYNC, and waits until the node reports the snapshot's replication offset.
     pub(super) fn begin(
-        source: Source,
+        source: SyncSource,
         transfers: &'d DownloadContext<'d>,
         deadline: Option<Deadline>,
     ) -> Result<Self, Error> {
@@ -94,7 +94,7 @@ impl<'d> Download<'d> {
         let line = link.line(deadline)?;
         let position = line.strip_prefix("+FULLRESYNC ").and_then(|rest| {
             let (id, offset) = rest.split_once(' ')?;
-            Some(Position { id: id.to_owned(), offset: offset.parse().ok()? })
+            Some(ReplicationPosition { id: id.to_owned(), offset: offset.parse().ok()? })
         });
         let position = position.ok_or_else(|| link.unexpected(&line))?;
         link.source.check_snapshot(&position)?;

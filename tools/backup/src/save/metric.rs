@@ -1,6 +1,6 @@
 //! Sends the time of the last backup to the nodes, which expose it as a metric.
 
-use crate::args::Backup;
+use crate::args::BackupArgs;
 use crate::deployment::{Deployment, Kind, online_replicas, with_short_timeout};
 use client::{Address, Auth, Client};
 use common::parallel::in_parallel;
@@ -11,7 +11,7 @@ pub(super) const EXPECTED: i64 = 0;
 
 /// Sends the backup time to all nodes. Replicas are included so that the metric survives a failover. Errors are
 /// ignored, because the alert for overdue backups needs the metric from only one node.
-pub(super) fn report(deployment: &mut Deployment, args: &Backup, unix_ms: i64) {
+pub(super) fn report(deployment: &mut Deployment, args: &BackupArgs, unix_ms: i64) {
     let Ok(layout) = deployment.layout() else { return };
     // Do not report a single-shard backup, which would silence the alert for the whole cluster.
     if layout.view.is_some() && (args.only_node || deployment.kind == Kind::Sentinel) {

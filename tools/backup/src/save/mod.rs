@@ -9,7 +9,7 @@ mod pause;
 mod scan;
 mod source;
 
-use crate::args::Backup;
+use crate::args::BackupArgs;
 use crate::deployment::{Deployment, Kind, Shard, ShardLayout, with_short_timeout};
 use crate::manifest::{self, Manifest, ManifestFile};
 use crate::storage::{Location, NewFile};
@@ -25,11 +25,11 @@ use owners::SlotOwnership;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use records::CHECKPOINT_KEY;
-use source::{Source, SourceSelector};
+use source::{SyncSource, SourceSelector};
 use std::path::Path;
 use survey::clock::Stopwatch;
 use survey::table::{self, Align, Table};
-use survey::{Error, aftermath};
+use survey::{Error, interrupt_message};
 
 /// The maximum number of attempts that get as far as pausing writes or starting snapshots.
 const ATTEMPTS_MAX: usize = 4;
@@ -52,15 +52,15 @@ struct SavedBackup {
 }
 
 struct Saver<'s> {
-    args: &'s Backup,
+    args: &'s BackupArgs,
     deployment: Deployment,
     directory: Directory,
     choice: SourceSelector,
     is_cluster: bool,
 }
 
-pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
-    aftermath::set("No backup was saved, and the nodes are unchanged. Run the same command again.");
+pub(crate) fn run(args: &BackupArgs, location: &Location) -> Result<(), Error> {
+    interrupt_message::set("No backup was saved, and the nodes are unchanged. Run the same command again.");
     let seed = &args.access.node;
     let mut deployment = Deployment::find(&args.access)?;
     if args.only_node && deployment.kind == Kind::Sentinel {
@@ -137,7 +137,7 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         )));
     }
     saver.directory.commit(&manifest, files)?;
-    aftermath::set("The backup is saved.");
+    interrupt_message::set("The backup is saved.");
     report(&manifest, &location.path, saved.paused_ms, watch.elapsed_ms());
     if !is_of_one_shard && manifest.slot_count < SLOT_COUNT {
         return Err(Error::Unhealthy(
@@ -166,7 +166,7 @@ fn has_checkpoint(deployment: &mut Deployment) -> Option<bool> {
     Some(client.request(&[&b"EXISTS"[..], CHECKPOINT_KEY]).ok()?.integer()? > 0)
 }
 
-fn advise_on_refusal(error: &Error, args: &Backup) {
+fn advise_on_refusal(error: &Error, args: &BackupArgs) {
     if !args.scan && matches!(error, Error::Node(error) if error.cause.is_unavailable()) {
         print_error!(
             "If the server forbids PSYNC or REPLCONF, as managed services do, pass --scan to back it up key by key."
@@ -174,7 +174,7 @@ fn advise_on_refusal(error: &Error, args: &Backup) {
     }
 }
 
-fn advise_on_lost_master(error: &Error, args: &Backup) {
+fn advise_on_lost_master(error: &Error, args: &BackupArgs) {
     match error {
         Error::Node(error) if error.cause.code() == "MASTERDOWN" => {
             print_error!(
@@ -245,7 +245,7 @@ impl Saver<'_> {
         transfers: &DownloadContext<'_>,
         number: usize,
         shard: &Shard,
-        source: Source,
+        source: SyncSource,
     ) -> Result<(ManifestFile, NewFile), Error> {
         self.choice.avoid_on_failure(source.address().clone(), || {
             transfers.run(|| Download::begin(source, transfers, None)?.save(number, &shard.slots))
@@ -256,7 +256,7 @@ impl Saver<'_> {
         &self,
         transfers: &DownloadContext<'_>,
         shards: &[Shard],
-        sources: Vec<Source>,
+        sources: Vec<SyncSource>,
         owners: &SlotOwnership,
     ) -> Result<SavedBackup, Error> {
         let pause = pause::Pause::begin(shards, self.deployment.auth(), self.args.max_pause)?;

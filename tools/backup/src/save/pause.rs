@@ -1,7 +1,7 @@
 //! Pauses writes on all masters, so that their snapshots share one point in time. A pause ends automatically if the
 //! connection that requested it closes.
 
-use super::source::{Deadline, Position};
+use super::source::{Deadline, ReplicationPosition};
 use crate::deployment::Shard;
 use client::{Auth, Client, Value};
 use common::parallel::in_parallel;
@@ -14,7 +14,7 @@ pub(super) const END: [&str; 3] = ["REPLCONF", "backup-pause", "0"];
 pub(super) struct Pause {
     masters: Vec<Client>,
     /// The replication position at which each master paused.
-    pub positions: Vec<Position>,
+    pub positions: Vec<ReplicationPosition>,
     pub deadline: Deadline,
 }
 
@@ -27,7 +27,7 @@ impl Pause {
             match master.request(&["REPLCONF", "backup-pause", &limit_ms.to_string()]) {
                 Err(_) if deadline.is_over() => Err(deadline.missed_by(master.address())),
                 reply => match reply?.items() {
-                    [id, Value::Integer(offset)] => Ok(Position { id: id.text(), offset: *offset as u64 }),
+                    [id, Value::Integer(offset)] => Ok(ReplicationPosition { id: id.text(), offset: *offset as u64 }),
                     _ => Err(Error::not_ready(master.address(), "did not pause writes")),
                 },
             }

@@ -3,7 +3,7 @@
 use super::directory::Directory;
 use super::owners::{self, SlotOwnership};
 use super::{Failure, SavedBackup};
-use crate::args::Backup;
+use crate::args::BackupArgs;
 use crate::deployment::{Deployment, ShardLayout, with_short_timeout};
 use crate::manifest::{ManifestFile, hex};
 use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
@@ -13,7 +13,7 @@ use client::RestoreState;
 use common::parallel::in_parallel;
 use common::{print_error, print_line, progress};
 use operations::restarted;
-use records::{Export, RateLimiter, dialect_of};
+use records::{RdbExporter, RateLimiter, dialect_of};
 use ring::digest::{Context, SHA256};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
@@ -21,16 +21,16 @@ use std::sync::Arc;
 use survey::Error;
 
 /// A callback that receives the number of newly saved keys, and returns an error to cancel the backup.
-type Progress<'p> = &'p dyn Fn(u64) -> Result<(), Error>;
+type ProgressFn<'p> = &'p dyn Fn(u64) -> Result<(), Error>;
 
 /// A node with its function libraries.
-struct Source<'s> {
+struct ScanSource<'s> {
     number: usize,
     node: &'s mut Node,
     libraries: Vec<Vec<u8>>,
 }
 
-fn layout(deployment: &mut Deployment, args: &Backup) -> Result<ShardLayout, Error> {
+fn layout(deployment: &mut Deployment, args: &BackupArgs) -> Result<ShardLayout, Error> {
     if args.only_node { owners::of_one_node(deployment) } else { deployment.layout() }
 }
 
@@ -38,19 +38,19 @@ fn layout(deployment: &mut Deployment, args: &Backup) -> Result<ShardLayout, Err
 pub(super) fn attempt(
     deployment: &mut Deployment,
     directory: &Directory,
-    args: &Backup,
+    args: &BackupArgs,
 ) -> Result<(SavedBackup, bool), Failure> {
     let (owners, mut nodes) = connect(deployment, args).map_err(Failure::Early)?;
     let mut saved = SavedBackup::default();
     let sources = nodes.iter_mut().enumerate().map(|(number, node)| prepare(number, node, args, &mut saved));
-    let sources: Vec<Source<'_>> = sources.collect::<Result<_, _>>().map_err(Failure::Early)?;
+    let sources: Vec<ScanSource<'_>> = sources.collect::<Result<_, _>>().map_err(Failure::Early)?;
     let bar = progress::of_keys("saving", sources.iter().map(|source| source.node.info.keys()).sum());
     let abort = AbortFlag::default();
     let progress = |keys| {
         bar.inc(keys);
         timeout::check_signal().and_then(|()| abort.check())
     };
-    let save_into = |files: &mut Vec<_>, source: Source<'_>| {
+    let save_into = |files: &mut Vec<_>, source: ScanSource<'_>| {
         files.push((source.number, save(source, directory, &progress)?));
         Ok(())
     };
@@ -71,7 +71,7 @@ pub(super) fn attempt(
     Ok((saved, nodes.iter().any(|node| node.info.is_in_cluster())))
 }
 
-fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(SlotOwnership, Vec<Node>), Error> {
+fn connect(deployment: &mut Deployment, args: &BackupArgs) -> Result<(SlotOwnership, Vec<Node>), Error> {
     let layout = layout(deployment, args)?;
     let pace = Arc::new(RateLimiter::new(args.rate));
     let owners = if args.only_node {
@@ -92,9 +92,9 @@ fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(SlotOwnership,
 fn prepare<'n>(
     number: usize,
     node: &'n mut Node,
-    args: &Backup,
+    args: &BackupArgs,
     saved: &mut SavedBackup,
-) -> Result<Source<'n>, Error> {
+) -> Result<ScanSource<'n>, Error> {
     if !args.only_node {
         if !node.info.is_master() && !node.info.is_linked() {
             let reason = "is a replica without a link to its master. --only-node saves it anyway";
@@ -114,15 +114,15 @@ fn prepare<'n>(
     };
     saved.lacks_indexes |= !node.index_names()?.is_ok_and(|names| names.is_empty());
     node.warnings().for_each(|warning| print_line!("{warning}"));
-    Ok(Source { number, node, libraries })
+    Ok(ScanSource { number, node, libraries })
 }
 
 fn save(
-    source: Source<'_>,
+    source: ScanSource<'_>,
     directory: &Directory,
-    progress: Progress<'_>,
+    progress: ProgressFn<'_>,
 ) -> Result<(ManifestFile, NewFile), Error> {
-    let Source { number, node, libraries } = source;
+    let ScanSource { number, node, libraries } = source;
     let name = directory.file_name(number);
     let mut dialect = dialect_of(&node.info);
     let path = directory.location.path.join(&name);
@@ -130,7 +130,7 @@ fn save(
     loop {
         let file = directory.create(&name, node.info.number("used_memory").unwrap_or(0))?;
         let mut out = HashingWriter { file, hash: Context::new(&SHA256), bytes: 0 };
-        let mut export = Export::begin(&mut out, &path, dialect, &libraries)?;
+        let mut export = RdbExporter::begin(&mut out, &path, dialect, &libraries)?;
         match (add_databases(node, &mut export, progress), export.needed_dialect()) {
             (Ok(()), _) => {}
             (Err(_), Some(needed)) => {
@@ -166,7 +166,7 @@ fn save(
     }
 }
 
-fn add_databases(node: &mut Node, export: &mut Export<'_>, progress: Progress<'_>) -> Result<(), Error> {
+fn add_databases(node: &mut Node, export: &mut RdbExporter<'_>, progress: ProgressFn<'_>) -> Result<(), Error> {
     while let Some(db) = node.next_database(None)? {
         export.add_database(&mut node.reader, db, &node.slots, progress)?;
     }

@@ -1,7 +1,7 @@
 //! Chooses the node from which to download each shard: an up-to-date replica if there is one, otherwise the master.
 
 use super::pause;
-use crate::args::Backup;
+use crate::args::BackupArgs;
 use crate::deployment::{Deployment, Kind, Shard, online_replicas, with_short_timeout};
 use crate::timeout::sleep;
 use client::{Address, Auth, Client, Info, MasterLink, RestoreState};
@@ -18,17 +18,17 @@ const LAG_MS_MAX: u64 = 250;
 
 /// A point in a replication stream.
 #[derive(Clone)]
-pub(super) struct Position {
+pub(super) struct ReplicationPosition {
     pub id: String,
     pub offset: u64,
 }
 
-impl Position {
-    fn of(info: &Info) -> Position {
-        Position { id: info.text("master_replid").to_owned(), offset: info.offset().unwrap_or(0) }
+impl ReplicationPosition {
+    fn of(info: &Info) -> ReplicationPosition {
+        ReplicationPosition { id: info.text("master_replid").to_owned(), offset: info.offset().unwrap_or(0) }
     }
 
-    fn includes(&self, other: &Position) -> bool {
+    fn includes(&self, other: &ReplicationPosition) -> bool {
         self.id == other.id && self.offset >= other.offset
     }
 }
@@ -64,12 +64,12 @@ impl Deadline {
 }
 
 /// A connection that is ready for PSYNC.
-pub(super) struct Source {
+pub(super) struct SyncSource {
     pub client: Client,
     info: Info,
     is_replica: bool,
     /// The replication position up to which the snapshot must include all writes.
-    needed: Position,
+    needed: ReplicationPosition,
 }
 
 pub(super) struct SourceSelector {
@@ -96,7 +96,7 @@ fn refuses_backups(info: &Info) -> bool {
 }
 
 impl SourceSelector {
-    pub(super) fn new(deployment: &Deployment, args: &Backup) -> SourceSelector {
+    pub(super) fn new(deployment: &Deployment, args: &BackupArgs) -> SourceSelector {
         SourceSelector {
             auth: deployment.auth().clone(),
             uses_replicas: !args.from_masters && !args.only_node,
@@ -120,21 +120,21 @@ impl SourceSelector {
     }
 
     /// Chooses and connects to a shard's source. If `is_paused`, the node must be able to start a snapshot immediately.
-    pub(super) fn source(&self, shard: &Shard, is_paused: bool) -> Result<Source, Error> {
+    pub(super) fn source(&self, shard: &Shard, is_paused: bool) -> Result<SyncSource, Error> {
         let mut master = Client::open(&shard.master, &self.auth)?;
         let info = master.info()?;
         match restarted::require_complete(&mut master, &info, &with_short_timeout(&self.auth)) {
             Err(error) if self.accepts_stale => print_line!("Warning: {error}"),
             result => result?,
         }
-        let needed = Position::of(&info);
+        let needed = ReplicationPosition::of(&info);
         let mut replicas = online_replicas(&info);
         // If the master refuses backups because of a restore, skip its replicas too: a replica running a different
         // version might serve the incomplete data.
         replicas.retain(|_| self.uses_replicas && info.is_master() && !refuses_backups(&info));
         let replica =
             replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
-        let mut source = replica.unwrap_or(Source { client: master, info, is_replica: false, needed });
+        let mut source = replica.unwrap_or(SyncSource { client: master, info, is_replica: false, needed });
         source.introduce(self)?;
         Ok(source)
     }
@@ -142,9 +142,9 @@ impl SourceSelector {
     fn replica(
         &self,
         address: &Address,
-        needed: &Position,
+        needed: &ReplicationPosition,
         is_paused: bool,
-    ) -> Result<Option<Source>, Error> {
+    ) -> Result<Option<SyncSource>, Error> {
         if self.avoided.lock().expect("no thread panics").contains(address) {
             return Ok(None);
         }
@@ -152,7 +152,7 @@ impl SourceSelector {
         let info = client.info()?;
         // Skip writable replicas, whose keys can differ from the master's.
         let is_copy = info.is_linked() && info.text("slave_read_only") != "0";
-        let mut source = Source { client, info, is_replica: true, needed: needed.clone() };
+        let mut source = SyncSource { client, info, is_replica: true, needed: needed.clone() };
         // Skip a replica that reports an unfinished restore. The report may be stale, because a master of another
         // version does not propagate the end of a restore.
         if !is_copy
@@ -167,7 +167,7 @@ impl SourceSelector {
     }
 }
 
-impl Source {
+impl SyncSource {
     pub(super) fn address(&self) -> &Address {
         self.client.address()
     }
@@ -228,14 +228,14 @@ impl Source {
     }
 
     /// Waits until the node has replicated its master's writes up to `position`.
-    pub(super) fn catch_up(&mut self, position: Position, deadline: Deadline) -> Result<(), Error> {
+    pub(super) fn catch_up(&mut self, position: ReplicationPosition, deadline: Deadline) -> Result<(), Error> {
         self.needed = position;
         self.client.set_timeout(Some(Duration::from_millis(deadline.limit_ms)))?;
         while self.is_replica {
             let reply = self.client.request(&["INFO", "replication"]);
             if reply
                 .as_ref()
-                .is_ok_and(|text| Position::of(&Info::parse(&text.text())).includes(&self.needed))
+                .is_ok_and(|text| ReplicationPosition::of(&Info::parse(&text.text())).includes(&self.needed))
             {
                 break;
             }
@@ -250,7 +250,7 @@ impl Source {
 
     /// Fails if a snapshot at `position` lacks required writes. This can happen because Redis and Valkey may reuse a
     /// snapshot that is already in progress.
-    pub(super) fn check_snapshot(&self, position: &Position) -> Result<(), Error> {
+    pub(super) fn check_snapshot(&self, position: &ReplicationPosition) -> Result<(), Error> {
         // Accept a changed replication ID from a master, which generates a new one when its first replica connects.
         match position.includes(&self.needed) || !self.is_replica && position.id != self.needed.id {
             true => Ok(()),

@@ -2,7 +2,7 @@
 
 use super::retry::element;
 use super::{Listing, if_found, settings};
-use crate::args::Storage;
+use crate::args::StorageArgs;
 use crate::timeout;
 use client::printable;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
@@ -48,7 +48,7 @@ pub struct Object {
 
 impl Object {
     /// Parses `BUCKET/KEY`.
-    pub fn parse(text: &str, storage: Storage, wait_s: u32) -> Result<Object, Error> {
+    pub fn parse(text: &str, storage: StorageArgs, wait_s: u32) -> Result<Object, Error> {
         let (name, key) = text.split_once('/').unwrap_or((text, ""));
         let Some(key) =
             Path::parse(key).ok().filter(|_| settings::is_word(name, "-._") && !key.contains('?'))

@@ -6,7 +6,7 @@ mod retry;
 mod settings;
 mod upload;
 
-use crate::args::Storage;
+use crate::args::StorageArgs;
 use bucket::Object;
 use client::{Uri, UriError, printable};
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ pub struct Listing {
 impl Location {
     /// Parses a path or `s3://` URL, without sending a request. Rejects other URLs, which would be mistaken for a
     /// directory such as `gs:`. Failed requests are retried for `wait_s` seconds.
-    pub fn parse(path: &Path, storage: Storage, wait_s: u32) -> Result<Location, Error> {
+    pub fn parse(path: &Path, storage: StorageArgs, wait_s: u32) -> Result<Location, Error> {
         let text = path.to_string_lossy();
         let Some((scheme, _)) = text.split_once(":/").filter(|(scheme, _)| !scheme.contains('/')) else {
             return Ok(Location { path: path.to_owned(), object: None });
@@ -214,14 +214,14 @@ enum Handle {
 }
 
 /// A reader for a byte range of a file, with its own read position.
-pub(crate) type Section<'f> = Box<dyn Read + Send + 'f>;
+pub(crate) type SectionReader<'f> = Box<dyn Read + Send + 'f>;
 
 impl OpenFile {
     pub fn local(file: File) -> io::Result<OpenFile> {
         Ok(OpenFile { bytes: file.metadata()?.len(), handle: Handle::Local(file) })
     }
 
-    pub fn section(&self, range: Range<u64>) -> Section<'_> {
+    pub fn section(&self, range: Range<u64>) -> SectionReader<'_> {
         match &self.handle {
             Handle::Local(file) => Box::new(LocalReader { file, range }),
             Handle::Object(object, e_tag) => Box::new(reader::Reader::new(object, e_tag.as_deref(), range)),

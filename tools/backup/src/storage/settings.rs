@@ -4,7 +4,7 @@
 //! keeps `object_store` from falling back to the instance metadata service.
 
 use super::retry::RetryLayer;
-use crate::args::Storage;
+use crate::args::StorageArgs;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::client::ReqwestConnector;
 use object_store::{Certificate, ClientConfigKey, ClientOptions, RetryConfig};
@@ -17,7 +17,7 @@ use survey::Error;
 /// aborts its snapshot transfer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
-pub(super) fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3Builder, Error> {
+pub(super) fn from_environment(storage: StorageArgs, wait_s: u32) -> Result<AmazonS3Builder, Error> {
     let mut settings = AmazonS3Builder::new()
         .with_client_options(client_options()?)
         .with_http_connector(RetryLayer { inner: ReqwestConnector::default(), wait_s })

@@ -1,6 +1,6 @@
 //! The `help` command, and a way to test argument hints without a terminal.
 
-use super::{Builtin, Command, Docs, syntax};
+use super::{EmbedderConfig, Command, Docs, syntax};
 use crate::error::{Error, Result};
 use crate::output::Console;
 use crate::words::{self, is_any};
@@ -19,7 +19,7 @@ const BOLD: &str = "1";
 const GREY: &str = "90";
 const YELLOW: &str = "33";
 
-pub(crate) fn print_overview(console: &mut Console, builtin: Builtin) -> Result {
+pub(crate) fn print_overview(console: &mut Console, builtin: EmbedderConfig) -> Result {
     console.println(builtin.version())?;
     console.println(OVERVIEW)
 }

@@ -71,7 +71,7 @@ type Result<T> = std::result::Result<T, UsageError>;
 
 pub(crate) fn parse(args: Vec<OsString>) -> Result<CliAction> {
     let rest = args.into_iter().map(OsString::into_vec).collect();
-    let mut parser = Parser { args: Args { rest, option: String::new() }, ..Parser::default() };
+    let mut parser = Parser { args: ArgCursor { rest, option: String::new() }, ..Parser::default() };
     loop {
         let words = parser.args.take_while(|word| !word.starts_with(b"-"));
         match &mut parser.options.cluster {
@@ -93,13 +93,13 @@ pub(crate) fn parse(args: Vec<OsString>) -> Result<CliAction> {
 
 /// The command-line arguments that have not been parsed yet.
 #[derive(Default)]
-struct Args {
+struct ArgCursor {
     rest: VecDeque<Vec<u8>>,
     /// The option whose values come next.
     option: String,
 }
 
-impl Args {
+impl ArgCursor {
     fn next_option(&mut self) -> Option<String> {
         self.option = text(&self.rest.pop_front()?);
         Some(self.option.clone())
@@ -145,7 +145,7 @@ fn text(bytes: &[u8]) -> String {
 
 #[derive(Default)]
 struct Parser {
-    args: Args,
+    args: ArgCursor,
     options: Options,
     access: ConnectionSettings,
     /// The names of the options parsed so far.

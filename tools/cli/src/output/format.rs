@@ -25,7 +25,7 @@ pub(crate) struct Style {
 }
 
 /// A function that quotes a string and appends it to a buffer.
-type Quote = fn(&mut Vec<u8>, &[u8]);
+type QuoteFn = fn(&mut Vec<u8>, &[u8]);
 
 impl Style {
     pub(crate) fn print(&self, console: &mut Console, value: &Value) -> Result {
@@ -176,7 +176,7 @@ fn csv(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
-fn json(out: &mut Vec<u8>, value: &Value, quote: Quote) {
+fn json(out: &mut Vec<u8>, value: &Value, quote: QuoteFn) {
     match value {
         Value::Null => out.extend(b"null"),
         Value::Boolean(_) | Value::Integer(_) | Value::Double(_) | Value::BigNumber(_) => csv(out, value),
@@ -207,7 +207,7 @@ fn json(out: &mut Vec<u8>, value: &Value, quote: Quote) {
 }
 
 /// Appends a map key as a string, as JSON requires. In RESP3, a key can have any type.
-fn json_key(out: &mut Vec<u8>, key: &Value, quote: Quote) {
+fn json_key(out: &mut Vec<u8>, key: &Value, quote: QuoteFn) {
     if matches!(key, Value::Status(_) | Value::Bulk(_) | Value::Verbatim(_) | Value::Error(_)) {
         return json(out, key, quote);
     }

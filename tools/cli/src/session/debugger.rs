@@ -24,22 +24,22 @@ const TAGS: [(&str, &str); 7] = [
 ///  Off ──SCRIPT DEBUG──▶ Armed ──EVAL──▶ Running ──<endsession>──▶ Off
 /// ```
 #[derive(Clone, Copy)]
-pub(super) enum Debugger {
+pub(super) enum DebuggerState {
     Off,
     Armed(DebugMode),
     Running(DebugMode),
 }
 
-impl Debugger {
+impl DebuggerState {
     pub(super) fn observe(&mut self, command: &[Vec<u8>], reply: &Value) {
         *self = match (*self, command) {
             _ if matches!(reply, Value::Error(_)) => return,
-            (Debugger::Armed(mode), _) if starts_with(command, "eval") => Debugger::Running(mode),
-            (Debugger::Running(_), _) => return,
+            (DebuggerState::Armed(mode), _) if starts_with(command, "eval") => DebuggerState::Running(mode),
+            (DebuggerState::Running(_), _) => return,
             (_, [_, _, mode]) if starts_with(command, "script debug") => match mode {
-                _ if is_any(mode, &["yes"]) => Debugger::Armed(DebugMode::Isolated),
-                _ if is_any(mode, &["sync"]) => Debugger::Armed(DebugMode::Sync),
-                _ => Debugger::Off,
+                _ if is_any(mode, &["yes"]) => DebuggerState::Armed(DebugMode::Isolated),
+                _ if is_any(mode, &["sync"]) => DebuggerState::Armed(DebugMode::Sync),
+                _ => DebuggerState::Off,
             },
             _ => return,
         }
@@ -48,7 +48,7 @@ impl Debugger {
 
 impl Session<'_> {
     pub(crate) fn is_debugging(&self) -> bool {
-        matches!(self.debugger, Debugger::Running(_))
+        matches!(self.debugger, DebuggerState::Running(_))
     }
 
     /// Makes the next EVAL start the debugger. Fails if the server rejects SCRIPT DEBUG, because the script would
@@ -58,7 +58,7 @@ impl Session<'_> {
         if let Some(reply) = self.link.connection()?.call(&["SCRIPT", "DEBUG", word])?.error() {
             return Err(Error::Refused { context: "SCRIPT DEBUG failed", reply });
         }
-        self.debugger = Debugger::Armed(mode);
+        self.debugger = DebuggerState::Armed(mode);
         Ok(())
     }
 
@@ -86,8 +86,8 @@ impl Session<'_> {
     }
 
     fn end_debugging(&mut self) -> Result {
-        let is_sync = matches!(self.debugger, Debugger::Running(DebugMode::Sync));
-        self.debugger = Debugger::Off;
+        let is_sync = matches!(self.debugger, DebuggerState::Running(DebugMode::Sync));
+        self.debugger = DebuggerState::Off;
         self.style.format = Format::Standard;
         // `interrupt` is set only once the REPL has started. If the session ends before that, it failed to start, for
         // example because the script does not compile.

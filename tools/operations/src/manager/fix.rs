@@ -5,11 +5,11 @@ use super::console::{Console, print_move, ranges_text};
 use super::session::{Failure, Outcome, Session, at};
 use crate::cluster::Cluster;
 use crate::event::Event;
-use crate::mover::SlotMover;
+use crate::slot_mover::SlotMover;
 use crate::plan::repair::{Repair, SlotHolder, repair};
 use crate::{losses, repairer, steady};
 use client::topology::SlotRange;
-use common::approval::{AffectedData, Keys, LossPermit, Plan};
+use common::approval::{AffectedData, KeySelection, LossPermit, Plan};
 use common::print_line;
 use std::collections::BTreeMap;
 use survey::{Error, Interrupt, prompt};
@@ -63,7 +63,7 @@ fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u
     let permit = LossPermit {
         advice: "--cluster-fix-with-unreachable-masters gives these keys up",
         ..LossPermit::to_delete(
-            session.options.fix_with_unreachable_masters.then(|| AffectedData::Keys(Keys::all())),
+            session.options.fix_with_unreachable_masters.then(|| AffectedData::Keys(KeySelection::all())),
         )
     };
     let approval =

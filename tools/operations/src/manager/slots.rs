@@ -6,7 +6,7 @@ use super::session::{Failure, Outcome, Session, at, print_member};
 use crate::cluster::Cluster;
 use crate::event::Event;
 use crate::job::{self, SlotAssignment};
-use crate::mover::SlotMover;
+use crate::slot_mover::SlotMover;
 use crate::plan::transfers;
 use crate::steady;
 use client::{Address, printable};

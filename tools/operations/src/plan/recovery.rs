@@ -46,7 +46,7 @@ pub fn advice(view: &View, answers: impl Fn(&Node) -> bool) -> Option<String> {
 
 /// The link of a replica to its master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Link {
+pub enum MasterLinkState {
     Silent {
         for_s: u64,
     },
@@ -57,18 +57,18 @@ pub enum Link {
     NeverUp,
 }
 
-impl Link {
-    pub fn of(info: &Info) -> Link {
+impl MasterLinkState {
+    pub fn of(info: &Info) -> MasterLinkState {
         if info.is_linked() {
-            return Link::Silent { for_s: info.number("master_last_io_seconds_ago").unwrap_or(0) };
+            return MasterLinkState::Silent { for_s: info.number("master_last_io_seconds_ago").unwrap_or(0) };
         }
-        info.number("master_link_down_since_seconds").map_or(Link::NeverUp, |for_s| Link::Down { for_s })
+        info.number("master_link_down_since_seconds").map_or(MasterLinkState::NeverUp, |for_s| MasterLinkState::Down { for_s })
     }
 
     fn age_s(self) -> u64 {
         match self {
-            Link::Silent { for_s } | Link::Down { for_s } => for_s,
-            Link::NeverUp => u64::MAX,
+            MasterLinkState::Silent { for_s } | MasterLinkState::Down { for_s } => for_s,
+            MasterLinkState::NeverUp => u64::MAX,
         }
     }
 }
@@ -89,7 +89,7 @@ pub struct Candidate {
     pub address: Address,
     pub keys: u64,
     pub offset: u64,
-    pub link: Link,
+    pub link: MasterLinkState,
     /// The replica's view of the in-sync set, or `None` if the shard replicates asynchronously.
     pub set: Option<InSyncSetView>,
     lineage: Lineage,
@@ -110,7 +110,7 @@ impl Candidate {
             address: node.address.clone(),
             keys: info.keys(),
             offset,
-            link: Link::of(info),
+            link: MasterLinkState::of(info),
             set,
             lineage: Lineage { terms, ..Lineage::default() },
             may_fail_over: !node.is("nofailover"),
@@ -120,7 +120,7 @@ impl Candidate {
     /// Whether the replica has no data from its shard. `master_offset` is the master's last known offset. An empty
     /// Redis replica reports offset 1.
     pub fn is_blank(&self, master_offset: u64) -> bool {
-        self.keys == 0 && self.offset <= 1 && (self.link == Link::NeverUp || master_offset > 1)
+        self.keys == 0 && self.offset <= 1 && (self.link == MasterLinkState::NeverUp || master_offset > 1)
     }
 
     /// Whether this replica is in the in-sync set. Its own claim is overruled if a replica with newer data reports a

@@ -13,11 +13,11 @@ pub struct SlotHolder {
     /// Whether the master claims to own the slot.
     pub claims: bool,
     pub keys: u64,
-    pub state: State,
+    pub state: SlotState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub enum State {
+pub enum SlotState {
     #[default]
     Stable,
     Importing,
@@ -29,13 +29,13 @@ pub enum State {
 
 impl SlotHolder {
     pub fn is_migrating(&self) -> bool {
-        matches!(self.state, State::Migrating { .. })
+        matches!(self.state, SlotState::Migrating { .. })
     }
 
     /// Whether this master may be the target of an unfinished migration. A promoted replica of the target has the keys,
     /// but not necessarily the IMPORTING state.
     pub fn receives(&self) -> bool {
-        self.state == State::Importing || self.keys > 0
+        self.state == SlotState::Importing || self.keys > 0
     }
 }
 
@@ -65,7 +65,7 @@ impl Repair {
 pub fn repair(holders: &[SlotHolder]) -> Option<Repair> {
     // Use `min_by_key` with `Reverse` rather than `max_by_key`, so that the first holder wins a tie.
     let owner = holders.iter().min_by_key(|holder| {
-        Reverse((holder.claims, holder.keys, !holder.is_migrating(), holder.state == State::Importing))
+        Reverse((holder.claims, holder.keys, !holder.is_migrating(), holder.state == SlotState::Importing))
     })?;
     let others = || holders.iter().filter(|holder| holder.node != owner.node);
     let disown: Vec<usize> = others().filter(|holder| holder.claims).map(|holder| holder.node).collect();
@@ -74,12 +74,12 @@ pub fn repair(holders: &[SlotHolder]) -> Option<Repair> {
         others().filter(|holder| holder.receives()).map(|holder| holder.node).collect();
     let finish_to = match (owner.state, &receivers[..]) {
         _ if is_new_owner => None,
-        (State::Migrating { .. }, [only]) => Some(*only),
-        (State::Migrating { to }, _) => to.filter(|to| receivers.contains(to)),
+        (SlotState::Migrating { .. }, [only]) => Some(*only),
+        (SlotState::Migrating { to }, _) => to.filter(|to| receivers.contains(to)),
         _ => None,
     };
     let mut repair = Repair { disown, owner: owner.node, is_new_owner, finish_to, ..Repair::default() };
-    if owner.state != State::Stable && finish_to.is_none() {
+    if owner.state != SlotState::Stable && finish_to.is_none() {
         repair.close_on.push(owner.node);
     }
     for holder in others().filter(|holder| Some(holder.node) != finish_to) {
@@ -87,7 +87,7 @@ pub fn repair(holders: &[SlotHolder]) -> Option<Repair> {
         // at any time.
         if holder.claims || holder.receives() {
             repair.gather_from.push(holder.node);
-        } else if holder.state != State::Stable {
+        } else if holder.state != SlotState::Stable {
             repair.close_on.push(holder.node);
         }
     }
@@ -96,13 +96,13 @@ pub fn repair(holders: &[SlotHolder]) -> Option<Repair> {
 
 #[cfg(test)]
 mod tests {
-    use super::State::{Importing, Stable};
+    use super::SlotState::{Importing, Stable};
     use super::*;
 
-    const TO_1: State = State::Migrating { to: Some(1) };
-    const TO_NOBODY: State = State::Migrating { to: None };
+    const TO_1: SlotState = SlotState::Migrating { to: Some(1) };
+    const TO_NOBODY: SlotState = SlotState::Migrating { to: None };
 
-    fn plan(holders: &[(bool, u64, State)]) -> Repair {
+    fn plan(holders: &[(bool, u64, SlotState)]) -> Repair {
         let holder = |(node, &(claims, keys, state))| SlotHolder { node, claims, keys, state };
         repair(&holders.iter().enumerate().map(holder).collect::<Vec<_>>()).unwrap()
     }

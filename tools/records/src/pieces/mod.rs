@@ -20,8 +20,8 @@ use keyspace::types::{ExpiringFields, Limits};
 use keyspace::{Object, ValueRef};
 use persistence::rdb::types::hash::FIELD_EXPIRY;
 use persistence::rdb::types::set::MEMBER_EXPIRY;
-use persistence::rdb::{Feature, Features, dump_as};
-use persistence::{Dialect, Fork};
+use persistence::rdb::{Feature, FeatureSummary, dump_as};
+use persistence::{Dialect, ServerFamily};
 use std::fmt;
 
 const PASSES_MAX: usize = 3;
@@ -65,7 +65,7 @@ type Result<T> = std::result::Result<T, PieceError>;
 
 /// Infers from a server's version which RDB dialect (format variant) its DUMP payloads probably use.
 pub fn dialect_of(info: &Info) -> Dialect {
-    let versions = [(Fork::Valkey, "valkey_version"), (Fork::Redis, "redis_version")];
+    let versions = [(ServerFamily::Valkey, "valkey_version"), (ServerFamily::Redis, "redis_version")];
     let found =
         versions.into_iter().find_map(|(fork, name)| Dialect::of_server(fork, info.text(name).as_bytes()));
     found.unwrap_or(Dialect::Redis72)
@@ -174,7 +174,7 @@ impl PieceReader<'_> {
 
     fn payload(&self, object: &Object, compress: bool) -> Vec<u8> {
         let value = ValueRef::of(object);
-        let dialect = dialect_of(&self.monitor.info).or_newer(Features::of(&value), Fork::Redis);
+        let dialect = dialect_of(&self.monitor.info).or_newer(FeatureSummary::of(&value), ServerFamily::Redis);
         dump_as(value, dialect, compress)
     }
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 #[derive(Default)]
-pub(super) struct Cluster {
+pub(super) struct ClusterDiscovery {
     /// The view from which the layout is built.
     chosen: Option<Arc<ClusterView>>,
     /// Each master's last known shard, by node ID. A replaced master stays in its shard until it becomes a replica.
@@ -25,7 +25,7 @@ struct FormerShard {
     replicas: Vec<String>,
 }
 
-impl Cluster {
+impl ClusterDiscovery {
     /// Returns the current layout, or `None` if no node has ever reported its view of the cluster.
     pub(super) fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets) -> Option<Layout> {
         if scope == Scope::Live || self.chosen.is_none() {
@@ -194,7 +194,7 @@ mod tests {
             let line = |(id, role, slots)| format!("{id} {id}:1@2 {role} 0 0 1 connected {slots}\n");
             View::parse(&lines.map(line).concat(), &Address::local(1)).unwrap()
         };
-        let mut cluster = Cluster::default();
+        let mut cluster = ClusterDiscovery::default();
         cluster.remember_shards(&view([
             ("a", "master -", "0-9"),
             ("b", "slave a", ""),

@@ -127,9 +127,9 @@ impl Member {
 /// Discovery state that is kept between polls, so that the layout remains available while nodes are unreachable.
 #[derive(Default)]
 pub(crate) struct Discovery {
-    cluster: cluster::Cluster,
-    replication: replication::Replication,
-    sentinels: sentinel::Sentinels,
+    cluster: cluster::ClusterDiscovery,
+    replication: replication::ReplicationDiscovery,
+    sentinels: sentinel::SentinelDiscovery,
 }
 
 impl Discovery {

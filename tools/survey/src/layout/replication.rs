@@ -22,7 +22,7 @@ struct KnownNode {
 }
 
 #[derive(Default)]
-pub(super) struct Replication {
+pub(super) struct ReplicationDiscovery {
     /// If set, replicas are discovered only from the seed (the first node queried), and are shown without connecting to
     /// them.
     pub distrusts_replicas: bool,
@@ -31,7 +31,7 @@ pub(super) struct Replication {
     aliases: BTreeMap<Address, (Address, String)>,
 }
 
-impl Replication {
+impl ReplicationDiscovery {
     pub(super) fn update(&mut self, seed: &Address, targets: &Targets, now_ms: u64) -> Layout {
         self.note(seed.clone(), now_ms);
         self.merge_aliases(seed, targets);
@@ -174,7 +174,7 @@ mod tests {
     const MASTER: &str = "role:master\nmaster_replid:r\nmaster_repl_offset:9\nslave0:ip=127.0.0.1,port=2,state=online,offset=5";
 
     /// Returns the members of a layout whose nodes, on the ports 1 and up, have these INFOs.
-    fn members(replication: &mut Replication, infos: &[&str], now_ms: u64) -> Vec<Member> {
+    fn members(replication: &mut ReplicationDiscovery, infos: &[&str], now_ms: u64) -> Vec<Member> {
         let target = |(port, info): (u16, &&str)| {
             let probe = || Probe::new(Address::local(port), vec![Auth::default()], Stopwatch::start());
             let mut target = Target::new(probe());
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_replica_may_know_its_master_under_another_name() {
-        let mut replication = Replication::default();
+        let mut replication = ReplicationDiscovery::default();
         members(&mut replication, &[MASTER], 0);
         for (now_ms, master, link) in [(1, MASTER, "up"), (2, "role:master", "down")] {
             let replica = format!(
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_distrusted_replica_is_shown_and_not_asked() {
-        let mut replication = Replication { distrusts_replicas: true, ..Replication::default() };
+        let mut replication = ReplicationDiscovery { distrusts_replicas: true, ..ReplicationDiscovery::default() };
         let replica = &members(&mut replication, &[MASTER], 0)[1];
         assert_eq!((&replica.target, replica.report.and_then(|report| report.lag_bytes)), (&None, Some(4)));
         let replica = &members(&mut replication, &["role:master"], 1)[1];

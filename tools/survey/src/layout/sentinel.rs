@@ -45,12 +45,12 @@ impl SentinelGroup {
 }
 
 #[derive(Default)]
-pub(crate) struct Sentinels {
+pub(crate) struct SentinelDiscovery {
     /// The replies from the most recent poll that reached at least one Sentinel.
     answers: Vec<(Address, SentinelAnswer)>,
 }
 
-impl Sentinels {
+impl SentinelDiscovery {
     pub(crate) fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets) -> Layout {
         let mut answers: Vec<(Address, SentinelAnswer)> = targets
             .iter()

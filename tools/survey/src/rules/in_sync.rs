@@ -1,7 +1,7 @@
 //! Finds problems with synchronous replication, in any kind of deployment. A master's *in-sync set* consists of the
 //! replicas that must acknowledge each write.
 
-use crate::in_sync::{InSync, InSyncStatus, ReplicationMode};
+use crate::in_sync::{SyncReplicationInfo, InSyncStatus, ReplicationMode};
 use crate::layout::sentinel::SentinelGroup;
 use crate::layout::{Layout, Member, by_text, listed};
 use crate::overview::{Problem, Role, Severity, Shard, Verdict};
@@ -9,7 +9,7 @@ use crate::sentinel::address_of;
 use crate::table::plural;
 use crate::target::Targets;
 use client::{Address, Info};
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 
 /// User-facing messages about synchronous replication, grouped by severity.
 #[derive(Default, Debug)]
@@ -32,13 +32,13 @@ struct NodeInfo<'a> {
     id: &'a str,
     address: Address,
     info: &'a Info,
-    in_sync: InSync,
+    in_sync: SyncReplicationInfo,
 }
 
 impl<'a> NodeInfo<'a> {
     /// Returns `None` if INFO was refused.
     fn of(id: &'a str, address: Address, info: &'a Info) -> Option<NodeInfo<'a>> {
-        info.number("used_memory").map(|_| NodeInfo { id, address, info, in_sync: InSync::of(info) })
+        info.number("used_memory").map(|_| NodeInfo { id, address, info, in_sync: SyncReplicationInfo::of(info) })
     }
 
     fn is_linked(&self) -> bool {
@@ -84,10 +84,10 @@ impl Findings {
         // In-sync sets are stored by the cluster's masters. If any master lacks support, replicas may never be able to
         // join.
         let mut masters = with_slots().filter_map(|(_, answers)| answers.master.as_ref());
-        let stores_sets = masters.all(|master| InSync::is_supported(master.info));
+        let stores_sets = masters.all(|master| SyncReplicationInfo::is_supported(master.info));
         let can_join = |replica: &NodeInfo<'_>| {
             stores_sets
-                && InSync::is_supported(replica.info)
+                && SyncReplicationInfo::is_supported(replica.info)
                 && view.by_id(replica.id).is_some_and(|node| !node.is("nofailover"))
         };
         for (_, answers) in with_slots() {
@@ -237,8 +237,8 @@ fn different_modes(answers: &ShardInfo<'_>) -> Option<String> {
 /// Returns the nodes' own warnings verbatim, grouping identical ones.
 fn own_warnings<'a>(nodes: impl Iterator<Item = &'a NodeInfo<'a>>) -> impl Iterator<Item = String> {
     // Skip nodes that are waiting after a restart: the restart rules explain that, and suggest the fix.
-    let wait = |node: &NodeInfo<'_>| RestartWait::parse(node.info.text(RestartWait::FIELD));
-    let nodes = nodes.filter(move |node| matches!(wait(node), None | Some(RestartWait::Masters)));
+    let wait = |node: &NodeInfo<'_>| RestartWaitReason::parse(node.info.text(RestartWaitReason::FIELD));
+    let nodes = nodes.filter(move |node| matches!(wait(node), None | Some(RestartWaitReason::Masters)));
     let found = nodes.filter_map(|node| Some((node.in_sync.warning.as_ref()?, &node.address)));
     by_text(found.collect()).map(|(text, nodes)| format!("{nodes}: {text}"))
 }

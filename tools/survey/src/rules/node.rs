@@ -2,7 +2,7 @@
 //!
 //! Some causes are visible in INFO before any client gets an error. The rest are detected from recent error replies.
 
-use crate::in_sync::{InSync, InSyncStatus};
+use crate::in_sync::{SyncReplicationInfo, InSyncStatus};
 use crate::layout::sentinel::SentinelGroup;
 use crate::layout::{by_text, listed};
 use crate::overview::{Problem, Severity};
@@ -202,7 +202,7 @@ impl Sample {
         let good = self.info.number("min_slaves_good_slaves");
         let lacks_replicas = self.is_master() && good.is_some_and(|good| good < needed);
         // NOREPLICAS errors caused by `min-sync-replicas` are reported by the `in_sync` rules instead.
-        let is_explained = InSync::of(&self.info).status == InSyncStatus::TooFew;
+        let is_explained = SyncReplicationInfo::of(&self.info).status == InSyncStatus::TooFew;
         if !lacks_replicas && (!self.has_replied("NOREPLICAS") || is_explained) {
             return None;
         }

@@ -4,16 +4,16 @@
 use crate::Survey;
 use crate::overview::{Problem, Severity, Verdict};
 use client::topology::{Node, View};
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 
 pub(crate) fn problem(survey: &Survey) -> Option<Problem> {
     let view = survey.view();
     let myself = view.myself()?;
     let address = &myself.address;
-    let wait = survey.info(myself).and_then(|info| RestartWait::parse(info.text(RestartWait::FIELD)));
+    let wait = survey.info(myself).and_then(|info| RestartWaitReason::parse(info.text(RestartWaitReason::FIELD)));
     let others = view.members().filter(|node| node.id != myself.id);
     let views = Vec::from_iter(others.filter_map(|node| Some((node, view_of_member(survey, node)?))));
-    let text = if wait == Some(RestartWait::DuplicateId) {
+    let text = if wait == Some(RestartWaitReason::DuplicateId) {
         super::restarts::duplicate_id(address)
     } else if view.nodes.len() == 1 && view.covered() == 0 {
         format!(

@@ -2,7 +2,7 @@
 
 use crate::layout::by_text;
 use crate::layout::sentinel::SentinelGroup;
-use crate::needs::{CommandCheck, RejectionReason, RequiredCommand};
+use crate::required_commands::{CommandCheck, RejectionReason, RequiredCommand};
 use crate::sentinel::View;
 use client::Address;
 

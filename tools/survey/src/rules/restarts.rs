@@ -3,7 +3,7 @@
 use crate::layout::sentinel::SentinelGroup;
 use crate::overview::{Problem, Severity};
 use client::{Address, Info};
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 use std::collections::BTreeMap;
 
 /// Returns the problems of the servers that Sentinels monitor.
@@ -25,10 +25,10 @@ pub(super) fn problems(
             None if info.is_in_cluster() => format!("balas cluster recover {address} --data-from {address}"),
             None => format!("balas cli -h {} -p {} replicaof no one", address.host, address.port),
         };
-        let text = match RestartWait::parse(info.text(RestartWait::FIELD)) {
+        let text = match RestartWaitReason::parse(info.text(RestartWaitReason::FIELD)) {
             // The node is waiting for masters that are down, which the `outages` rules already report.
-            Some(RestartWait::Masters) => return None,
-            Some(RestartWait::DuplicateId) => duplicate_id(address),
+            Some(RestartWaitReason::Masters) => return None,
+            Some(RestartWaitReason::DuplicateId) => duplicate_id(address),
             Some(wait) => format!(
                 "writes are rejected on {address}: it {}. To serve with its data now, run: {command}",
                 wait.cause()
@@ -50,7 +50,7 @@ pub(super) fn problems(
 
 /// Returns the message for a node that has the same ID as another node.
 pub(super) fn duplicate_id(address: &Address) -> String {
-    let cause = RestartWait::DuplicateId.cause();
+    let cause = RestartWaitReason::DuplicateId.cause();
     format!("{address} {cause}. Start it without nodes.conf, or stop the original and restart it")
 }
 

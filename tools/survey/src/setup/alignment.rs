@@ -1,6 +1,6 @@
 //! Computes the users, roles and directives that a node needs to match other nodes.
 
-use super::differences::{self, Nodes};
+use super::differences::{self, NodeSetups};
 use super::{Command, NodeSetup, SetupCategory, command, rules};
 use client::printable;
 
@@ -16,7 +16,7 @@ pub struct MissingSetting<'a> {
 }
 
 /// Returns the settings in which `node` differs from most of the reference nodes in `models`.
-pub fn gaps<'a>(node: &'a NodeSetup, models: &Nodes<'a>) -> Vec<MissingSetting<'a>> {
+pub fn gaps<'a>(node: &'a NodeSetup, models: &NodeSetups<'a>) -> Vec<MissingSetting<'a>> {
     let gap = |(topic, name): (SetupCategory, &'a [u8])| {
         let own = node.get(topic, name);
         let wanted = differences::variants(models, topic, name).first()?.0?;
@@ -40,14 +40,14 @@ pub fn gaps<'a>(node: &'a NodeSetup, models: &Nodes<'a>) -> Vec<MissingSetting<'
 
 /// Returns a reference node's `maxmemory` as a percentage, if it was configured that way. The percentage is preferred
 /// because the absolute value may not suit another machine.
-fn percentage_of<'a>(models: &Nodes<'a>, bytes: &[u8]) -> Option<&'a [u8]> {
+fn percentage_of<'a>(models: &NodeSetups<'a>, bytes: &[u8]) -> Option<&'a [u8]> {
     let (_, model) =
         models.iter().find(|(_, one)| one.get(SetupCategory::Directive, b"maxmemory") == Some(bytes))?;
     Some(model.report.text("maxmemory_percentage").as_bytes()).filter(|text| !text.is_empty())
 }
 
 /// Returns the users that exist on `node` but on none of the `models`.
-pub fn extra_users<'a>(node: &'a NodeSetup, models: &Nodes<'_>) -> Vec<&'a Vec<u8>> {
+pub fn extra_users<'a>(node: &'a NodeSetup, models: &NodeSetups<'_>) -> Vec<&'a Vec<u8>> {
     let names = node.topics.get(&SetupCategory::User).into_iter().flat_map(|users| users.keys());
     names
         .filter(|name| matches!(differences::variants(models, SetupCategory::User, name)[..], [(None, _)]))

@@ -7,23 +7,23 @@ use client::{Address, printable};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub type Nodes<'a> = [(&'a Address, &'a NodeSetup)];
+pub type NodeSetups<'a> = [(&'a Address, &'a NodeSetup)];
 
 /// A user-facing message, and the addresses of the nodes that need attention.
 pub type Finding = (String, Vec<String>);
 
 /// One value of a configuration item (`None` if the item is missing), and the addresses of the nodes with that value.
-pub type Variant<'a> = (Option<&'a [u8]>, Vec<String>);
+pub type ValueWithNodes<'a> = (Option<&'a [u8]>, Vec<String>);
 
 /// Returns the category and name of every configuration item that exists on at least one node.
-pub fn items<'a>(nodes: &Nodes<'a>) -> BTreeSet<(SetupCategory, &'a [u8])> {
+pub fn items<'a>(nodes: &NodeSetups<'a>) -> BTreeSet<(SetupCategory, &'a [u8])> {
     let topics = nodes.iter().flat_map(|(_, setup)| &setup.topics);
     topics.flat_map(|(topic, items)| items.keys().map(|name| (*topic, &name[..]))).collect()
 }
 
 /// Returns an item's distinct values, most common first. For directives and index definitions, nodes that lack the item
 /// are ignored.
-pub fn variants<'a>(nodes: &Nodes<'a>, topic: SetupCategory, name: &[u8]) -> Vec<Variant<'a>> {
+pub fn variants<'a>(nodes: &NodeSetups<'a>, topic: SetupCategory, name: &[u8]) -> Vec<ValueWithNodes<'a>> {
     let knowing = nodes.iter().filter(|(_, setup)| setup.topics.contains_key(&topic));
     let values = knowing.map(|&(address, setup)| (setup.get(topic, name), address));
     let mut all = Vec::from_iter(grouped(values.filter(|(value, _)| {
@@ -41,7 +41,7 @@ pub fn grouped<'a, K: Ord>(found: impl Iterator<Item = (K, &'a Address)>) -> BTr
 }
 
 /// Returns the differences between nodes. Items that differ in the same way share one finding.
-pub fn between(nodes: &Nodes<'_>) -> Vec<Finding> {
+pub fn between(nodes: &NodeSetups<'_>) -> Vec<Finding> {
     let mut found = BTreeMap::<(SetupCategory, Finding), Vec<&[u8]>>::new();
     // Skip `replication-mode`, because the synchronous replication rules already report a mismatch.
     for (topic, name) in
@@ -60,8 +60,8 @@ pub fn between(nodes: &Nodes<'_>) -> Vec<Finding> {
     findings.collect()
 }
 
-fn describe(topic: SetupCategory, usual: &Variant<'_>, others: &[Variant<'_>]) -> String {
-    let part = |(value, addresses): &Variant<'_>| {
+fn describe(topic: SetupCategory, usual: &ValueWithNodes<'_>, others: &[ValueWithNodes<'_>]) -> String {
+    let part = |(value, addresses): &ValueWithNodes<'_>| {
         let what = match (topic, *value, usual.0) {
             (_, None, _) => "missing".to_owned(),
             (SetupCategory::Directive, Some(value), _) => format!("'{}'", printable(value)),
@@ -79,7 +79,7 @@ fn describe(topic: SetupCategory, usual: &Variant<'_>, others: &[Variant<'_>]) -
         .join("; ")
 }
 
-pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {
+pub fn unsaved(nodes: &NodeSetups<'_>) -> Vec<Finding> {
     let found = grouped(nodes.iter().filter_map(|&(address, setup)| Some((setup.unsaved(None)?, address))));
     let finding = |(names, addresses): (String, Vec<String>)| {
         let loss = format!("a restart of {} would lose unsaved changes to {names}", listed(&addresses));
@@ -91,7 +91,7 @@ pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {
 
 /// Finds connections between nodes that could not be reestablished. `directives` names the settings that hold their
 /// credentials.
-pub fn refused_links(nodes: &Nodes<'_>, directives: &str) -> Vec<Finding> {
+pub fn refused_links(nodes: &NodeSetups<'_>, directives: &str) -> Vec<Finding> {
     let finding = |(link, callers): (&Credentials, Vec<String>)| {
         let forbids = |setup: &NodeSetup| setup.forbids_replication && setup.link.as_ref() == Some(link);
         let others = nodes.iter().filter(|(address, _)| callers != [address.to_string()]);
@@ -112,7 +112,7 @@ pub fn refused_links(nodes: &Nodes<'_>, directives: &str) -> Vec<Finding> {
     links.into_iter().filter_map(finding).collect()
 }
 
-pub fn refused_sentinels(nodes: &Nodes<'_>) -> Option<Finding> {
+pub fn refused_sentinels(nodes: &NodeSetups<'_>) -> Option<Finding> {
     let refusing = nodes.iter().filter(|(_, setup)| setup.report.text("sentinel_login_outdated") == "1");
     let addresses = Vec::from_iter(refusing.map(|(address, _)| address.to_string()));
     let text = format!(

@@ -65,7 +65,7 @@ impl SetupCategory {
 
 /// Maps names to values: ACL [rules], a directive's value, the digest of a library or definition, or an empty value for
 /// an index.
-pub type Items = BTreeMap<Vec<u8>, Vec<u8>>;
+pub type SettingsByName = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Sends a command. Returns `None` for an error reply.
 pub type RequestFn<'a> = &'a mut dyn FnMut(&[&str]) -> Result<Option<Value>, ClientError>;
@@ -74,7 +74,7 @@ pub type RequestFn<'a> = &'a mut dyn FnMut(&[&str]) -> Result<Option<Value>, Cli
 #[derive(Default)]
 pub struct NodeSetup {
     /// The items in each category that the node reports.
-    pub topics: BTreeMap<SetupCategory, Items>,
+    pub topics: BTreeMap<SetupCategory, SettingsByName>,
     /// The credentials that a server uses for other servers, or a Sentinel for other Sentinels.
     pub link: Option<Credentials>,
     /// Whether the ACL user in `link` is denied PSYNC on this node.
@@ -153,9 +153,9 @@ impl NodeSetup {
     fn read_dataset(&mut self, info: &Info, ask: RequestFn<'_>) -> Result<(), ClientError> {
         let libraries = match info.number("number_of_libraries") {
             Some(1..) => ask(&["FUNCTION", "LIST", "WITHCODE"])?.as_ref().map(client::libraries),
-            _ => Some(Items::new()),
+            _ => Some(SettingsByName::new()),
         };
-        let digests = |all: Items| all.into_iter().map(|(name, code)| (name, digest(&code))).collect();
+        let digests = |all: SettingsByName| all.into_iter().map(|(name, code)| (name, digest(&code))).collect();
         self.topics.extend(libraries.map(|all| (SetupCategory::Library, digests(all))));
 
         let has_stock_module = !info.is_balas() && !info.text("module").is_empty();

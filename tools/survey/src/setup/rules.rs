@@ -1,6 +1,6 @@
 //! Helpers for the ACL rules of users and roles, stored as space-separated words.
 
-use super::{Command, Items, command, digest};
+use super::{Command, SettingsByName, command, digest};
 use client::{Value, printable};
 
 pub const DEFAULT_USER: &[u8] = b"default";
@@ -91,7 +91,7 @@ pub fn roles(rules: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Parses the entries of an ACL LIST reply that start with `keyword`, which is `user` or `role`.
-pub fn parse_list(list: &Value, keyword: &str) -> Items {
+pub fn parse_list(list: &Value, keyword: &str) -> SettingsByName {
     let entry = |line: &Value| {
         let mut parts = line.bytes()?.splitn(3, |&byte| byte == b' ');
         parts.next().filter(|first| *first == keyword.as_bytes())?;

@@ -1,7 +1,7 @@
 //! Measures key memory usage on one running node per shard, and reports the accuracy of the result.
 
 use super::reader::{Reader, SamplingRate};
-use super::report::{Compression, MemoryAccounting, Report};
+use super::report::{CompressionSavings, MemoryAccounting, Report};
 use super::tally::UsageAccumulator;
 use crate::error::Error;
 use crate::table::{bytes, plural};
@@ -101,7 +101,7 @@ pub fn measure(
     let mut hits = tally.hits;
     let saving = tally.strings.take().map(|strings| strings.saving(&finished, auth, &mut hits)).transpose();
     let saved = finished.iter().filter_map(|(_, info)| info.number("compression_saved_bytes"));
-    let compression = Compression {
+    let compression = CompressionSavings {
         saved_bytes: saved.fold(0, u64::saturating_add),
         possible_saving_bytes: saving.as_ref().ok().copied().flatten(),
     };

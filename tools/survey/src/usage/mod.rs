@@ -19,6 +19,6 @@ mod reader;
 mod live;
 
 pub use live::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS, Options, measure};
-pub use report::{Compression, MemoryUsage, NamedUsage, Prefix, Report};
+pub use report::{CompressionSavings, MemoryUsage, NamedUsage, Prefix, Report};
 pub use sums::Key;
 pub use tally::UsageAccumulator;

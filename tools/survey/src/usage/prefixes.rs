@@ -15,11 +15,11 @@ const NEW_NODES_MAX: usize = 8000;
 /// Up to this many similar siblings keep their names, however small they are.
 const SIBLINGS_KEPT: usize = 32;
 
-type Generalize = fn(&Segment) -> Segment;
+type GeneralizeFn = fn(&Segment) -> Segment;
 
 /// The merge strategies, each paired with a threshold. In the final result, a node smaller than this fraction of its
 /// parent is eligible for merging.
-const MERGES: [(Generalize, f64); 3] =
+const MERGES: [(GeneralizeFn, f64); 3] =
     [(Segment::without_id, 0.05), (Segment::first_word, 0.005), (Segment::any, 0.005)];
 
 #[derive(Default)]
@@ -94,7 +94,7 @@ impl Node {
         self.children.values_mut().for_each(|child| child.compact(is_small));
     }
 
-    fn merge_children(&mut self, generalize: Generalize, is_small: &dyn Fn(&Node) -> bool) {
+    fn merge_children(&mut self, generalize: GeneralizeFn, is_small: &dyn Fn(&Node) -> bool) {
         let mut groups = BTreeMap::<Segment, Vec<_>>::new();
         for (segment, child) in std::mem::take(&mut self.children) {
             match Some(generalize(&segment)).filter(|general| *general != segment && is_small(&child)) {

@@ -20,7 +20,7 @@ pub struct Report {
     pub hidden_keys: u64,
     /// The comparison with the memory usage in INFO. `None` when analyzing files, or if some keys were excluded.
     pub balance: Option<MemoryAccounting>,
-    pub compression: Compression,
+    pub compression: CompressionSavings,
     /// User-facing notes on the accuracy of the result.
     pub notes: Vec<String>,
     /// Why the keys of some nodes are missing.
@@ -29,7 +29,7 @@ pub struct Report {
 
 /// The memory that `value-compression` saves.
 #[derive(Clone, Copy, Default, Serialize)]
-pub struct Compression {
+pub struct CompressionSavings {
     /// The current savings on the measured nodes, according to INFO.
     pub saved_bytes: u64,
     /// The estimated savings if Balas compressed the keys found in files or on nodes without compression. `None` if not

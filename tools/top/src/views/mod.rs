@@ -21,14 +21,14 @@ pub(crate) const VIEWS: [(View, &str); 7] = [
 ];
 
 /// The recent operations per second of each node, by node ID.
-pub(crate) type Trends = HashMap<String, VecDeque<Option<f64>>>;
+pub(crate) type OpsHistoryByNode = HashMap<String, VecDeque<Option<f64>>>;
 
 /// Where a table is shown.
 #[derive(Clone, Copy)]
 pub(crate) enum OutputTarget<'a> {
     Screen {
         width: usize,
-        trends: &'a Trends,
+        trends: &'a OpsHistoryByNode,
     },
     /// Plain text with no width limit, readable by both people and scripts.
     Plain,

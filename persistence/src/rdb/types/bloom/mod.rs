@@ -6,7 +6,7 @@
 
 use super::prelude::*;
 use crate::aof::commands::command;
-use crate::rdb::input::Input;
+use crate::rdb::input::ChecksumReader;
 use crate::rdb::module_value::ModuleWriter;
 use keyspace::ValueType;
 use keyspace::types::bloom::{BitmapBuilder, BloomValue, GrowthPolicy, HEADER_CURSOR, Layer, LayerParams};
@@ -74,7 +74,7 @@ impl Codec for BloomValue {
     }
 }
 
-fn layer(input: &mut Input<impl Read>) -> Result<Layer, RdbError> {
+fn layer(input: &mut ChecksumReader<impl Read>) -> Result<Layer, RdbError> {
     let shape = LayerParams {
         capacity: input.module_unsigned()?,
         error_rate: input.module_double()?,

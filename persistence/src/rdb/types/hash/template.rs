@@ -1,6 +1,6 @@
 //! Redis 8.10 hashes that share their field names in a *template*. They are loaded as plain hashes.
 
-use crate::rdb::input::Input;
+use crate::rdb::input::ChecksumReader;
 use crate::rdb::types::prelude::*;
 use keyspace::types::hash::HashValue;
 use std::collections::BTreeMap;
@@ -11,15 +11,15 @@ pub(crate) const TEMPLATE_KINDS: RangeInclusive<u8> =
 
 const DAMAGED: &str = "Hash template integrity check failed.";
 
-type Names = Vec<Vec<u8>>;
+type FieldNames = Vec<Vec<u8>>;
 
 /// The templates defined in an RDB file, keyed by ID.
 #[derive(Default)]
-pub(crate) struct Templates(BTreeMap<u64, Names>);
+pub(crate) struct Templates(BTreeMap<u64, FieldNames>);
 
 impl Templates {
     /// Reads a template record and stores the template under its ID.
-    pub(crate) fn read(&mut self, input: &mut Input<impl Read>) -> Result<(), RdbError> {
+    pub(crate) fn read(&mut self, input: &mut ChecksumReader<impl Read>) -> Result<(), RdbError> {
         match self.0.insert(input.len()?, counted_names(input)?) {
             Some(_) => Err(input.corrupt("Duplicate hash template ID")),
             None => Ok(()),
@@ -28,8 +28,8 @@ impl Templates {
 }
 
 /// Collects field names, and fails if they are out of order. Redis sorts them by length, then by bytes.
-fn sorted(names: impl Iterator<Item = Result<Vec<u8>, RdbError>>, offset: u64) -> Result<Names, RdbError> {
-    let (mut all, damaged) = (Names::new(), RdbError::Corrupt { offset, what: DAMAGED });
+fn sorted(names: impl Iterator<Item = Result<Vec<u8>, RdbError>>, offset: u64) -> Result<FieldNames, RdbError> {
+    let (mut all, damaged) = (FieldNames::new(), RdbError::Corrupt { offset, what: DAMAGED });
     for name in names {
         let name = name?;
         if all.last().is_some_and(|last| (last.len(), last) >= (name.len(), &name)) {
@@ -40,13 +40,13 @@ fn sorted(names: impl Iterator<Item = Result<Vec<u8>, RdbError>>, offset: u64) -
     if all.is_empty() { Err(damaged) } else { Ok(all) }
 }
 
-fn counted_names(input: &mut Input<impl Read>) -> Result<Names, RdbError> {
+fn counted_names(input: &mut ChecksumReader<impl Read>) -> Result<FieldNames, RdbError> {
     let offset = input.offset();
     sorted((0..input.len()?).map(|_| input.string()), offset)
 }
 
 /// Reads the inline field names of a value that does not refer to a shared template.
-fn own_names(decoder: &mut Decoder<'_, impl Read>) -> Result<Names, RdbError> {
+fn own_names(decoder: &mut Decoder<'_, impl Read>) -> Result<FieldNames, RdbError> {
     match decoder.input.len()? {
         0 => sorted(decoder.listpack(DAMAGED)?.iter().map(|name| Ok(name.to_vec())), decoder.input.offset()),
         1 => counted_names(decoder.input),

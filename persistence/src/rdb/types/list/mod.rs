@@ -4,7 +4,7 @@ use super::prelude::*;
 use crate::aof::commands::batches;
 use crate::rdb::encode::{put_len, put_lzf_header};
 use crate::rdb::format::container;
-use keyspace::listpack::{AMBIGUOUS_LEN_MIN, Backlens, Listpack, is_ambiguous};
+use keyspace::listpack::{AMBIGUOUS_LEN_MIN, BacklenEncoding, Listpack, is_ambiguous};
 use keyspace::types::list::{End, ListEncoding, ListValue, Node, Quicklist};
 use std::borrow::Borrow;
 
@@ -88,7 +88,7 @@ fn split_at_ambiguous(node: &Node) -> Option<Vec<Node>> {
         return None;
     }
     let bytes = node.to_bytes();
-    Backlens::of(&bytes)?;
+    BacklenEncoding::of(&bytes)?;
     let pack = Listpack::from_bytes(bytes.into_owned()).ok()?;
     let elements = Vec::from_iter(pack.iter());
     let runs = elements.chunk_by(|&one, &next| !is_ambiguous(one) && !is_ambiguous(next));

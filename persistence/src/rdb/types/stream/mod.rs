@@ -18,10 +18,10 @@ mod wrapped;
 
 use super::prelude::*;
 use crate::rdb::encode::put_len;
-use crate::rdb::input::Input;
+use crate::rdb::input::ChecksumReader;
 use keyspace::types::Limits;
 use keyspace::types::stream::{
-    Consumer, Group, GroupCorrupt, GroupLoader, Node, StreamId, StreamMetadata, StreamValue,
+    Consumer, Group, GroupLoadError, GroupLoader, Node, StreamId, StreamMetadata, StreamValue,
 };
 use keyspace::{Keyspace, Type};
 use state::{put_idempotency, put_released, read_idempotency};
@@ -81,7 +81,7 @@ impl Codec for StreamValue {
         is_incomplete.then(|| state::supplement(encoder, self))
     }
 
-    fn read_supplement(&mut self, input: &mut Input<impl Read>, limits: &Limits) -> Result<(), RdbError> {
+    fn read_supplement(&mut self, input: &mut ChecksumReader<impl Read>, limits: &Limits) -> Result<(), RdbError> {
         state::read_supplement(input, self, limits)
     }
 
@@ -164,11 +164,11 @@ fn put_id(out: &mut Vec<u8>, id: StreamId) {
 
 // ---- Decoding --------------------------------------------------------------------------------------------
 
-fn stream_id(input: &mut Input<impl Read>) -> Result<StreamId, RdbError> {
+fn stream_id(input: &mut ChecksumReader<impl Read>) -> Result<StreamId, RdbError> {
     Ok(StreamId { ms: input.len()?, seq: input.len()? })
 }
 
-fn raw_stream_id(input: &mut Input<impl Read>) -> Result<StreamId, RdbError> {
+fn raw_stream_id(input: &mut ChecksumReader<impl Read>) -> Result<StreamId, RdbError> {
     input.array().map(StreamId::from_bytes)
 }
 
@@ -267,11 +267,11 @@ fn stream_consumer(
     Ok(())
 }
 
-fn group_corrupt(decoder: &Decoder<'_, impl Read>, what: GroupCorrupt) -> RdbError {
+fn group_corrupt(decoder: &Decoder<'_, impl Read>, what: GroupLoadError) -> RdbError {
     decoder.input.corrupt(match what {
-        GroupCorrupt::DuplicateEntry => "Duplicated PEL entry loading a stream consumer group",
-        GroupCorrupt::DuplicateConsumer => "Duplicate stream consumer detected.",
-        GroupCorrupt::UnknownEntry => "Consumer entry not found in group global PEL",
-        GroupCorrupt::Unowned => "Stream CG PEL entry without consumer",
+        GroupLoadError::DuplicateEntry => "Duplicated PEL entry loading a stream consumer group",
+        GroupLoadError::DuplicateConsumer => "Duplicate stream consumer detected.",
+        GroupLoadError::UnknownEntry => "Consumer entry not found in group global PEL",
+        GroupLoadError::Unowned => "Stream CG PEL entry without consumer",
     })
 }

@@ -2,12 +2,12 @@
 
 use crate::aof::commands::{batches, command};
 use crate::aof::wrapped::CommandWrapper;
-use crate::pieces::StreamingBuffer;
+use crate::streaming_buffer::StreamingBuffer;
 use keyspace::types::stream::{StreamId, StreamValue};
 use std::collections::BTreeSet;
 
 pub(super) fn stream(out: &mut StreamingBuffer<'_, '_>, key: &[u8], stream: &StreamValue) {
-    let mut rebuild = StreamRebuild::new(key, stream, stream.marks().len);
+    let mut rebuild = StreamRebuilder::new(key, stream, stream.marks().len);
     rebuild.entries(out, stream);
     rebuild.finish(out);
 }
@@ -16,7 +16,7 @@ pub(super) fn stream(out: &mut StreamingBuffer<'_, '_>, key: &[u8], stream: &Str
 ///
 /// XCLAIM ignores IDs that are not in the stream. To restore a pending ID whose entry was deleted or trimmed, the
 /// commands therefore add a placeholder entry, claim it, and then remove it.
-pub(crate) struct StreamRebuild<'s> {
+pub(crate) struct StreamRebuilder<'s> {
     key: &'s [u8],
     stream: &'s StreamValue,
     len: u64,
@@ -25,7 +25,7 @@ pub(crate) struct StreamRebuild<'s> {
     placeholders: Vec<StreamId>,
 }
 
-impl<'s> StreamRebuild<'s> {
+impl<'s> StreamRebuilder<'s> {
     /// Starts rebuilding a stream of `len` entries. `stream` provides the metadata and groups. It need not contain the
     /// entries, which are passed to `entries` separately.
     pub(crate) fn new(key: &'s [u8], stream: &'s StreamValue, len: u64) -> Self {
@@ -35,7 +35,7 @@ impl<'s> StreamRebuild<'s> {
             let ids = group.pending_in(StreamId::MIN..=stream.marks().last_id).map(|(id, _)| id);
             pending.extend(ids.filter(|&id| id != StreamId::MIN && entries.find(id).is_none()));
         }
-        StreamRebuild { key, stream, len, pending, placeholders: Vec::new() }
+        StreamRebuilder { key, stream, len, pending, placeholders: Vec::new() }
     }
 
     /// Appends XADD commands for the entries in `part`, and for any placeholders that precede them.

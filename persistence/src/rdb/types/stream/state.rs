@@ -12,10 +12,10 @@
 
 use super::{put_id, raw_stream_id, stream_id};
 use crate::rdb::encode::put_len;
-use crate::rdb::input::Input;
+use crate::rdb::input::ChecksumReader;
 use crate::rdb::types::prelude::*;
 use keyspace::types::Limits;
-use keyspace::types::stream::{Group, Idempotency, IdmpCounters, IdmpLimits, Message, StreamValue};
+use keyspace::types::stream::{Group, IdmpState, IdmpCounters, IdmpLimits, IdmpKey, StreamValue};
 
 // ---- Encoding --------------------------------------------------------------------------------------------
 
@@ -32,7 +32,7 @@ pub(super) fn put_idempotency(encoder: &Encoder, out: &mut StreamingBuffer<'_, '
     put_len(out, limits.duration_seconds);
     put_len(out, limits.max_size);
     put_len(out, records.map_or(0, |records| records.producers().len() as u64));
-    for (name, producer) in records.into_iter().flat_map(Idempotency::producers) {
+    for (name, producer) in records.into_iter().flat_map(IdmpState::producers) {
         encoder.string(out, name);
         put_len(out, producer.records().len() as u64);
         for (idempotent_id, entry) in producer.records() {
@@ -41,7 +41,7 @@ pub(super) fn put_idempotency(encoder: &Encoder, out: &mut StreamingBuffer<'_, '
             out.flush_if_full();
         }
     }
-    let counters = records.map(Idempotency::counters).unwrap_or_default();
+    let counters = records.map(IdmpState::counters).unwrap_or_default();
     put_len(out, counters.added);
     put_len(out, counters.duplicates);
 }
@@ -63,7 +63,7 @@ pub(super) fn supplement(encoder: &Encoder, stream: &StreamValue) -> Vec<u8> {
 // ---- Decoding --------------------------------------------------------------------------------------------
 
 pub(super) fn read_idempotency(
-    input: &mut Input<impl Read>,
+    input: &mut ChecksumReader<impl Read>,
     stream: &mut StreamValue,
     directives: &Limits,
 ) -> Result<(), RdbError> {
@@ -87,7 +87,7 @@ pub(super) fn read_idempotency(
     Ok(())
 }
 
-fn read_producer(input: &mut Input<impl Read>, stream: &mut StreamValue) -> Result<(), RdbError> {
+fn read_producer(input: &mut ChecksumReader<impl Read>, stream: &mut StreamValue) -> Result<(), RdbError> {
     let (producer, count) = (input.string()?, input.len()?);
     if count > stream.idmp_limits().max_size {
         return Err(input.corrupt("Stream IDMP producer has too many entries"));
@@ -95,7 +95,7 @@ fn read_producer(input: &mut Input<impl Read>, stream: &mut StreamValue) -> Resu
     for _ in 0..count {
         let (idempotent_id, entry) = (input.string()?, stream_id(input)?);
         let (message, records) =
-            (Message { producer: &producer, idempotent_id: &idempotent_id }, stream.idempotency_mut());
+            (IdmpKey { producer: &producer, idempotent_id: &idempotent_id }, stream.idempotency_mut());
         if producer.is_empty() || idempotent_id.is_empty() || records.find(message).is_some() {
             return Err(input.corrupt("Invalid or duplicated stream IDMP entry"));
         }
@@ -105,7 +105,7 @@ fn read_producer(input: &mut Input<impl Read>, stream: &mut StreamValue) -> Resu
 }
 
 pub(super) fn read_supplement(
-    input: &mut Input<impl Read>,
+    input: &mut ChecksumReader<impl Read>,
     stream: &mut StreamValue,
     limits: &Limits,
 ) -> Result<(), RdbError> {

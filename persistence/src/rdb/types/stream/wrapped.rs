@@ -3,7 +3,7 @@
 //! server can still use the stream without that state.
 
 use crate::aof::wrapped::{CommandWrapper, IDS_MAX};
-use keyspace::types::stream::{IdmpLimits, Message, StreamId, StreamValue};
+use keyspace::types::stream::{IdmpLimits, IdmpKey, StreamId, StreamValue};
 
 impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
     /// Emits the commands that restore a stream's IDMP (idempotency) records and the pending entries released by XNACK.
@@ -25,7 +25,7 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
         self.set_limits(records.limits());
         for (name, producer) in records.producers() {
             for (idempotent_id, entry) in producer.records() {
-                self.record(Message { producer: name, idempotent_id }, entry);
+                self.record(IdmpKey { producer: name, idempotent_id }, entry);
             }
         }
     }
@@ -44,14 +44,14 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
     }
 
     /// Emits XIDMPRECORD, which maps a message to its entry ID.
-    pub fn record(&mut self, message: Message<'_>, entry: StreamId) {
+    pub fn record(&mut self, message: IdmpKey<'_>, entry: StreamId) {
         let (key, text) = (self.key, &mut [0; StreamId::TEXT_LEN]);
         self.attempt(&[b"XIDMPRECORD", key, message.producer, message.idempotent_id, entry.text(text)]);
     }
 
     /// Emits a command that increments the stream's IDMP duplicate counter by repeating `message`, which is already
     /// stored as `entry`.
-    pub fn count_duplicate(&mut self, message: Message<'_>, entry: StreamId) {
+    pub fn count_duplicate(&mut self, message: IdmpKey<'_>, entry: StreamId) {
         self.repeat(message.producer, message.idempotent_id, entry.text(&mut [0; StreamId::TEXT_LEN]));
     }
 

@@ -3,7 +3,7 @@
 use crate::common::prelude::*;
 use cluster::Cluster;
 use cluster_bus::{CommandError, Cx as BusCx, Machine};
-use threads::Loading;
+use threads::LoadingMode;
 
 pub(super) fn require_cluster<'a>(cx: &Cx<'a>) -> Result<&'a Cluster, ReplyError> {
     cx.server.cluster.as_deref().ok_or(ReplyError::CLUSTER_DISABLED)
@@ -23,7 +23,7 @@ pub(super) fn settled_for_reading<'a>(cx: &mut Cx<'a>) -> Result<&'a Cluster, Re
     let cluster = require_cluster(cx)?;
     if cx.exclusive.is_some() {
         apply_decisions(cx, cluster);
-    } else if !cluster.is_settled() && !cx.in_transaction && cx.batch.loading == Loading::No {
+    } else if !cluster.is_settled() && !cx.in_transaction && cx.batch.loading == LoadingMode::No {
         return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
     Ok(cluster)

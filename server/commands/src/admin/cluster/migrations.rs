@@ -6,10 +6,10 @@ use super::machine::{refused, require_cluster, settled_for_change, step};
 use crate::common::prelude::*;
 use crate::exec::import::Importer;
 use cluster_bus::{CommandError, ID_LEN, MigrationId, NodeId, SlotSet};
-use migration::{Job, Migrations, Operation, State};
+use migration::{Job, Migrations, MigrationDirection, State};
 use protocol::Slot;
 use protocol::number::parse_i64;
-use session::{ConnRequest, Wait};
+use session::{ConnRequest, WaitCondition};
 use std::sync::Arc;
 
 fn migrations<'a>(cx: &Cx<'a>) -> Result<&'a Arc<Migrations>, ReplyError> {
@@ -152,7 +152,7 @@ pub(super) fn cancelslotmigrations(cx: &mut Cx<'_>, _: &mut Args<'_>) -> Handler
     let cluster = settled_for_change(cx)?;
     let migrations = migrations(cx)?;
     let mut exports = migrations.running();
-    exports.retain(|job| job.operation() == Operation::Export);
+    exports.retain(|job| job.operation() == MigrationDirection::Export);
     if exports.is_empty() {
         return Err(error("No migrations ongoing"));
     }
@@ -212,7 +212,7 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
         (migrations.clone(), Box::new(Importer::new(cx.server.clone(), migrations, cx.session)));
     let import = move |socket| migrations.import((name, peer), slots, socket, importer);
     cx.session.ask(ConnRequest::ShareSocket(Box::new(import)));
-    cx.wait = Some(Wait::HandedOver);
+    cx.wait = Some(WaitCondition::HandedOver);
     Ok(())
 }
 
@@ -289,7 +289,7 @@ fn reply_task(cx: &mut Cx<'_>, job: &Job) {
             ("slots", &job.slots().text(" ")),
             ("source", job.source().as_str()),
             ("dest", job.target().as_str()),
-            ("operation", if job.operation() == Operation::Export { "migrate" } else { "import" }),
+            ("operation", if job.operation() == MigrationDirection::Export { "migrate" } else { "import" }),
             ("state", state),
             ("last_error", &status.message()),
         ],

@@ -74,14 +74,14 @@ fn memory_bytes(cx: &Cx<'_>, slot: Slot, samples: usize) -> u64 {
 }
 
 /// The options of ORDERBY.
-struct Order {
+struct OrderByOptions {
     metric: Metric,
     limit: usize,
     is_descending: bool,
 }
 
-impl Order {
-    fn parse(args: &mut Args<'_>, shown: &[Metric]) -> Result<Order, ReplyError> {
+impl OrderByOptions {
+    fn parse(args: &mut Args<'_>, shown: &[Metric]) -> Result<OrderByOptions, ReplyError> {
         const BAD_LIMIT: ReplyError =
             ReplyError::fixed("ERR Limit has to lie in between 1 and 16384 (maximum number of slots).");
         let metric = shown.iter().find(|metric| args.flag(metric.name()));
@@ -103,7 +103,7 @@ impl Order {
                 return Err(ReplyError::fixed("ERR Multiple filters of the same type are disallowed."));
             }
         }
-        Ok(Order { metric, limit: limit.unwrap_or(SLOT_COUNT), is_descending: is_descending.unwrap_or(true) })
+        Ok(OrderByOptions { metric, limit: limit.unwrap_or(SLOT_COUNT), is_descending: is_descending.unwrap_or(true) })
     }
 
     /// Sorts `slots` by the metric, and returns the first `limit` slots with their values. Ties are ordered by
@@ -133,7 +133,7 @@ fn slot_stats(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         (own.filter(|slot| (first..=last).contains(slot)).collect(), None)
     } else if args.flag("ORDERBY") {
-        let order = Order::parse(args, &shown)?;
+        let order = OrderByOptions::parse(args, &shown)?;
         let (slots, values) = order.apply(cx, own.collect());
         (slots, Some((order.metric, values)))
     } else {

@@ -3,10 +3,10 @@
 use super::arguments::slot;
 use super::machine::{refused, reply_ok, require_cluster, settled_for_change, step};
 use crate::common::prelude::*;
-use cluster_bus::{CommandError, ReplicaKinds, SlotChange, SlotSet};
+use cluster_bus::{CommandError, ReplicaSoftware, SlotChange, SlotSet};
 use config::Identity;
 use protocol::{Argv, SLOT_COUNT, Slot};
-use session::Wait;
+use session::WaitCondition;
 
 /// Valkey's default for how long SETSLOT waits for replicas.
 const CONFIRMATION_TIMEOUT_MS: i64 = 2000;
@@ -79,15 +79,15 @@ pub(super) fn flushslots(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 /// The arguments of CLUSTER SETSLOT.
-struct SetSlot<'a> {
+struct SetSlotArgs<'a> {
     slot: Slot,
     change: SlotChange<'a>,
     /// How long to wait for replicas to acknowledge the change. 0 means no limit.
     timeout_ms: Option<i64>,
 }
 
-impl<'a> SetSlot<'a> {
-    fn parse(args: &mut Args<'a>, now_ms: i64) -> Result<SetSlot<'a>, ReplyError> {
+impl<'a> SetSlotArgs<'a> {
+    fn parse(args: &mut Args<'a>, now_ms: i64) -> Result<SetSlotArgs<'a>, ReplyError> {
         const INVALID: ReplyError =
             ReplyError::fixed("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP");
         let slot = slot(args.bytes()?)?;
@@ -112,7 +112,7 @@ impl<'a> SetSlot<'a> {
             timeout_ms = Some(ms);
         }
         args.finish().map_err(|_| INVALID)?;
-        Ok(SetSlot { slot, change, timeout_ms })
+        Ok(SetSlotArgs { slot, change, timeout_ms })
     }
 }
 
@@ -121,7 +121,7 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return follow_setslot(cx, args);
     }
     let cluster = settled_for_change(cx)?;
-    let SetSlot { slot, change, timeout_ms } = SetSlot::parse(args, cx.now_ms)?;
+    let SetSlotArgs { slot, change, timeout_ms } = SetSlotArgs::parse(args, cx.now_ms)?;
     let keys = cx.server.data.keys_in_slot(slot);
     let result = step(cx, cluster, |machine, bus| match change {
         SlotChange::Stable => machine.set_slot_stable(bus, slot),
@@ -135,9 +135,9 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         timeout_ms.or((cx.settings.identity == Identity::Valkey).then_some(CONFIRMATION_TIMEOUT_MS));
     let (kinds, known) = cluster.view(|machine| machine.replica_kinds());
     let is_sent = match kinds {
-        ReplicaKinds::OnlyBalas => timeout_ms.is_some() && known > 0,
-        ReplicaKinds::WithValkey => true,
-        ReplicaKinds::WithOthers => false,
+        ReplicaSoftware::OnlyBalas => timeout_ms.is_some() && known > 0,
+        ReplicaSoftware::WithValkey => true,
+        ReplicaSoftware::WithOthers => false,
     };
     // Do not propagate the command if this node has become a replica by giving away its last slot. Do not propagate it
     // while writes are paused either, because a failover may be waiting for a replica to catch up with the current
@@ -163,7 +163,7 @@ fn wait_for_confirmation(cx: &mut Cx<'_>, replicas: usize, timeout_ms: i64) -> H
     let offset = cx.keys.append_to_log().unwrap_or_else(|| log.end());
     cx.server.replication.request_acks();
     let deadline_ms = crate::common::deadline(timeout_ms, cx.now_ms)?;
-    cx.wait = Some(Wait::Replicas { replicas, offset, deadline_ms, disks: None, is_required: true });
+    cx.wait = Some(WaitCondition::Replicas { replicas, offset, deadline_ms, disks: None, is_required: true });
     Ok(())
 }
 
@@ -172,7 +172,7 @@ fn wait_for_confirmation(cx: &mut Cx<'_>, replicas: usize, timeout_ms: i64) -> H
 fn follow_setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.session.is(SessionFlags::MASTER)
         && let Ok(cluster) = require_cluster(cx)
-        && let Ok(SetSlot { slot, change, .. }) = SetSlot::parse(args, cx.now_ms)
+        && let Ok(SetSlotArgs { slot, change, .. }) = SetSlotArgs::parse(args, cx.now_ms)
     {
         // Let the `cluster` thread apply the resulting role and routing changes, because they may close this
         // connection.

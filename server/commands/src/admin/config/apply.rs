@@ -3,7 +3,7 @@
 use crate::admin::acl::apply_to_sessions;
 use crate::exec::Cx;
 use cluster::Cluster;
-use config::{ApplyAction, Config, Settings, Values, strerror};
+use config::{ApplyAction, Config, Settings, ParamValues, strerror};
 use disk::Aof;
 use os::{Listeners, identity, limits, log, oom, title};
 use std::collections::BTreeSet;
@@ -29,8 +29,8 @@ fn failure(name: &'static str, reason: impl Into<String>) -> ApplyError {
 pub(super) fn replace(
     cx: &mut Cx<'_>,
     proof: ExclusiveProof<'_>,
-    old: Values,
-    new: Values,
+    old: ParamValues,
+    new: ParamValues,
     mut reactions: BTreeSet<ApplyAction>,
 ) -> Result<(), ApplyError> {
     if let Some((name, reason)) = Settings::from_values(&new).conflict() {

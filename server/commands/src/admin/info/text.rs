@@ -1,6 +1,6 @@
 //! Formats metrics as INFO text.
 
-use crate::metrics::declare::{Group, InfoExposure, Metric, Value, View};
+use crate::metrics::declare::{MetricGroup, InfoExposure, Metric, Value, MetricVisitor};
 use os::one_line;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};
@@ -21,7 +21,7 @@ impl InfoWriter {
         let _ = write!(self.text, "# {title}\r\n");
     }
 
-    pub(super) fn show(&mut self, groups: impl IntoIterator<Item = impl Group>) {
+    pub(super) fn show(&mut self, groups: impl IntoIterator<Item = impl MetricGroup>) {
         groups.into_iter().for_each(|group| group.show(self));
     }
 
@@ -80,7 +80,7 @@ impl InfoWriter {
     }
 }
 
-impl View for InfoWriter {
+impl MetricVisitor for InfoWriter {
     fn wants(&self, metric: &Metric) -> bool {
         metric.role.info != InfoExposure::Absent
     }

@@ -30,7 +30,7 @@ pub struct Argument {
     pub name: &'static str,
     name_is_token: bool,
     pub token: Option<&'static str>,
-    pub kind: Kind,
+    pub kind: ArgumentKind,
     pub display: Option<&'static str>,
     key_spec: Option<i64>,
     pub is_optional: bool,
@@ -41,16 +41,16 @@ pub struct Argument {
 }
 
 #[derive(PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum ArgumentKind {
     /// A single token or value. Holds the type name, such as `integer` or `pure-token`.
     Plain(&'static str),
     OneOf(Vec<Argument>),
     Block(Vec<Argument>),
 }
 
-impl Default for Kind {
-    fn default() -> Kind {
-        Kind::Plain("string")
+impl Default for ArgumentKind {
+    fn default() -> ArgumentKind {
+        ArgumentKind::Plain("string")
     }
 }
 
@@ -94,10 +94,10 @@ impl Parser {
         let is_optional = self.take("[");
         let mut argument = Argument { is_optional, ..self.head() };
         if self.take("(") {
-            argument.kind = Kind::OneOf(self.all('|'));
+            argument.kind = ArgumentKind::OneOf(self.all('|'));
             self.take(")");
         } else if self.take("{") {
-            argument.kind = Kind::Block(self.all(' '));
+            argument.kind = ArgumentKind::Block(self.all(' '));
             self.take("}");
         }
         argument.repeats_token = self.take("+");
@@ -117,14 +117,14 @@ impl Parser {
             Some((token, name)) => (Some(token), name),
             None if word.starts_with(|c: char| c.is_ascii_uppercase()) => {
                 argument.name_is_token = true;
-                argument.kind = Kind::Plain("pure-token");
+                argument.kind = ArgumentKind::Plain("pure-token");
                 (Some(word), word)
             }
             None => (None, word),
         };
         if self.take(":") {
             let kind = self.until(ENDS);
-            argument.kind = Kind::Plain(if kind == "token" { "pure-token" } else { kind });
+            argument.kind = ArgumentKind::Plain(if kind == "token" { "pure-token" } else { kind });
             argument.key_spec = (kind == "key").then_some(0);
         }
         argument.display = self.take("/").then(|| self.until(DISPLAY_ENDS));
@@ -143,9 +143,9 @@ fn write_all(reply: &mut Reply<'_>, arguments: &[Argument]) {
 fn write(reply: &mut Reply<'_>, argument: &Argument) {
     let name = if argument.name_is_token { argument.name.to_ascii_lowercase() } else { argument.name.into() };
     let (kind, inner) = match &argument.kind {
-        Kind::Plain(kind) => (*kind, None),
-        Kind::OneOf(inner) => ("oneof", Some(inner)),
-        Kind::Block(inner) => ("block", Some(inner)),
+        ArgumentKind::Plain(kind) => (*kind, None),
+        ArgumentKind::OneOf(inner) => ("oneof", Some(inner)),
+        ArgumentKind::Block(inner) => ("block", Some(inner)),
     };
     let display = inner.is_none().then(|| argument.display.unwrap_or(&name));
     let flags = [
@@ -183,7 +183,7 @@ fn write(reply: &mut Reply<'_>, argument: &Argument) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use command_table::{Command, CommandTable, Mode};
+    use command_table::{Command, CommandTable, ProcessMode};
 
     #[test]
     fn every_syntax_parses_completely_and_names_existing_key_specs() {
@@ -192,14 +192,14 @@ mod tests {
             for argument in arguments {
                 assert!(!argument.name.is_empty(), "{name}");
                 assert!(argument.key_spec.is_none_or(|at| key_specs.contains(&at)), "{name}");
-                if let Kind::OneOf(inner) | Kind::Block(inner) = &argument.kind {
+                if let ArgumentKind::OneOf(inner) | ArgumentKind::Block(inner) = &argument.kind {
                     assert!(argument.display.is_none(), "{name}");
                     check(inner, command);
                 }
             }
         }
         crate::register();
-        let tables = [Mode::Server, Mode::Sentinel].map(|mode| CommandTable::new(mode, &[]));
+        let tables = [ProcessMode::Server, ProcessMode::Sentinel].map(|mode| CommandTable::new(mode, &[]));
         for command in
             tables.iter().flat_map(CommandTable::each).filter(|command| !command.docs.syntax.is_empty())
         {
@@ -214,10 +214,10 @@ mod tests {
         let line = "==equal:token [GET=by/x#1+...@6.2.0] at{a:key [B!1.0]}...";
         let read = Parser { rest: line }.all(' ');
         let [equal, by, at] = &read[..] else { panic!("{read:?}") };
-        assert_eq!((equal.token, equal.name, &equal.kind), (Some("="), "equal", &Kind::Plain("pure-token")));
+        assert_eq!((equal.token, equal.name, &equal.kind), (Some("="), "equal", &ArgumentKind::Plain("pure-token")));
         assert_eq!((by.token, by.name, by.display, by.key_spec), (Some("GET"), "by", Some("x"), Some(1)));
         assert!(by.is_optional && by.is_multiple && by.repeats_token && by.since == Some("6.2.0"));
-        let Kind::Block(inner) = &at.kind else { panic!("{at:?}") };
+        let ArgumentKind::Block(inner) = &at.kind else { panic!("{at:?}") };
         assert!(at.is_multiple && inner[0].key_spec == Some(0) && inner[1].deprecated_since == Some("1.0"));
     }
 }

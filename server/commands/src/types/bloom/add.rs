@@ -5,7 +5,7 @@
 
 use super::{NOT_FOUND, WRITES};
 use crate::common::prelude::*;
-use crate::common::room::MemoryCheck;
+use crate::common::memory_check::MemoryCheck;
 use config::Settings;
 use keyspace::object::TypedValue;
 use keyspace::types::bloom::{BloomValue, CAPACITY_MAX, EXPANSION_MAX, FilterFull, GrowthPolicy};

@@ -2,9 +2,9 @@
 
 use super::{NOT_FOUND, READS};
 use crate::common::prelude::*;
-use crate::common::room::MemoryCheck;
+use crate::common::memory_check::MemoryCheck;
 use keyspace::object::TypedValue;
-use keyspace::types::bloom::{BadChunk, BloomValue, HEADER_CURSOR, Header};
+use keyspace::types::bloom::{LoadChunkError, BloomValue, HEADER_CURSOR, Header};
 
 const CHUNK_BYTES_MAX: usize = 16 << 20;
 const BAD_DATA: ReplyError = ReplyError::fixed("ERR received bad data");
@@ -32,11 +32,11 @@ fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let loaded = cx.keys.typed_mut::<BloomValue>(key)?.map(|mut filter| filter.load_chunk(cursor, chunk));
     match loaded {
         Some(Ok(())) => {}
-        Some(Err(BadChunk::Cursor)) => return Err(BAD_DATA),
-        Some(Err(BadChunk::Position)) => {
+        Some(Err(LoadChunkError::Cursor)) => return Err(BAD_DATA),
+        Some(Err(LoadChunkError::Position)) => {
             return Err(ReplyError::of_state("ERR invalid offset - no link found"));
         }
-        Some(Err(BadChunk::Length)) => {
+        Some(Err(LoadChunkError::Length)) => {
             return Err(ReplyError::of_state("ERR invalid chunk - Too big for current filter"));
         }
         None if cursor == HEADER_CURSOR => {

@@ -5,7 +5,7 @@ use super::reply_field;
 use super::syntax::{FieldCommand, FieldCommandArgs, INVALID_COUNT, only_fields};
 use crate::common::expiry::Expiry;
 use crate::common::prelude::*;
-use crate::types::timed::{is_past, log_persist, log_times, publish_expired};
+use crate::types::field_expiry::{is_past, log_persist, log_times, publish_expired};
 use keyspace::types::hash::HashValue;
 use protocol::{ArgVec, Argv};
 use store::ChangedFields;

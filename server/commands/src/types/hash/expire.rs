@@ -3,7 +3,7 @@
 use super::syntax::{INVALID_COUNT, only_fields};
 use crate::common::expiry::ExpiryUnit;
 use crate::common::prelude::*;
-use crate::types::timed::{self, Action, ExpireArgs, FieldExpiryCommands};
+use crate::types::field_expiry::{self, ChangeNames, ExpireArgs, FieldExpiryCommands};
 use keyspace::types::hash::HashValue;
 use persistence::Feature;
 use persistence::rdb::types::hash::FIELD_EXPIRY;
@@ -11,21 +11,21 @@ use persistence::rdb::types::hash::FIELD_EXPIRY;
 impl FieldExpiryCommands for HashValue {
     const FEATURE: &'static Feature = &FIELD_EXPIRY;
     const KEYWORD: &'static [u8] = b"FIELDS";
-    const EXPIRE: Action = Action { command: b"HPEXPIREAT", event: "hexpire" };
-    const PERSIST: Action = Action { command: b"HPERSIST", event: "hpersist" };
-    const REMOVE: Action = Action { command: b"HDEL", event: "hdel" };
+    const EXPIRE: ChangeNames = ChangeNames { command: b"HPEXPIREAT", event: "hexpire" };
+    const PERSIST: ChangeNames = ChangeNames { command: b"HPERSIST", event: "hpersist" };
+    const REMOVE: ChangeNames = ChangeNames { command: b"HDEL", event: "hdel" };
 }
 
 fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResult {
     let key = args.key()?;
     let parsed = ExpireArgs::parse(cx, key, args, unit)?;
-    timed::expire::<HashValue>(cx, key, parsed)
+    field_expiry::expire::<HashValue>(cx, key, parsed)
 }
 
 fn reply_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResult {
     let key = args.key()?;
     let fields = only_fields(cx, key, args, ReplyError::SYNTAX)?;
-    timed::reply_expiry::<HashValue>(cx, key, fields, unit)
+    field_expiry::reply_expiry::<HashValue>(cx, key, fields, unit)
 }
 
 fn hexpire(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -63,7 +63,7 @@ fn hpexpiretime(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn hpersist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let fields = only_fields(cx, key, args, INVALID_COUNT)?;
-    timed::persist::<HashValue>(cx, key, fields)
+    field_expiry::persist::<HashValue>(cx, key, fields)
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[

@@ -184,7 +184,7 @@ fn hincrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // HINCRBYFLOAT keeps the field's TTL, but the propagated HSET clears it, so propagate the TTL as well.
     let expires_at = cx.keys.held_typed::<HashValue>(key).and_then(|hash| hash.expires_at(field));
     if let Some(at_ms) = expires_at {
-        super::timed::log_times::<HashValue>(cx, key, at_ms, 1, |_| field);
+        super::field_expiry::log_times::<HashValue>(cx, key, at_ms, 1, |_| field);
     }
     cx.reply.bulk(&text);
     Ok(())

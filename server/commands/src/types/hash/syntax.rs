@@ -13,7 +13,7 @@
 use crate::common::expiry::{Expiry, ExpiryConditions, ExpiryOption, ExpiryUnit};
 use crate::common::prelude::*;
 use crate::types::string::options::existence;
-use crate::types::timed::ExpireArgs;
+use crate::types::field_expiry::ExpireArgs;
 use protocol::Argv;
 use protocol::number::parse_i64;
 

@@ -2,7 +2,7 @@
 
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
-use crate::types::timed::log_all_times;
+use crate::types::field_expiry::log_all_times;
 use keyspace::ValueType;
 use keyspace::types::hash::HashValue;
 use persistence::rdb::types::hash::dump_fields;

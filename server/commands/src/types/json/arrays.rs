@@ -1,6 +1,6 @@
 //! The commands that change arrays.
 
-use super::matches::{Change, reply_length};
+use super::matches::{MatchUpdate, reply_length};
 use super::valkey::syntax;
 use super::values::{self, NEEDS_RESP3, ReplyFormat};
 use super::{NO_ARRAY, READS_AND_WRITES, ROOT, WRITES, error, integer, rules};
@@ -9,8 +9,8 @@ use json::{Array, CopyMode, Format, Path, Value, View};
 use protocol::Resp;
 use protocol::number::parse_i64;
 
-fn of_arrays<'a>(key: &'a [u8], path: &'a [u8]) -> Change<'a> {
-    Change { moves_elements: true, ..Change::new(key, path, |value| value.as_array().is_some()) }
+fn of_arrays<'a>(key: &'a [u8], path: &'a [u8]) -> MatchUpdate<'a> {
+    MatchUpdate { moves_elements: true, ..MatchUpdate::new(key, path, |value| value.as_array().is_some()) }
 }
 
 fn length(array: &Value) -> usize {
@@ -44,7 +44,7 @@ fn insert(
     let new = args.rest().map(Value::parse).collect::<Result<Vec<_>, _>>().map_err(error)?;
     let depth = 1 + new.iter().map(|value| value.view().depth()).max().unwrap_or(0);
     let added_bytes = new.iter().map(|value| value.view().memory_bytes()).sum();
-    let change = Change { added_bytes, moves_elements: index.is_some(), ..of_arrays(key, path) };
+    let change = MatchUpdate { added_bytes, moves_elements: index.is_some(), ..of_arrays(key, path) };
     let results = change.run(cx, |array, location, copies| {
         let len = length(array);
         let at = index.map_or(len as i64, |index| if index < 0 { index + len as i64 } else { index });

@@ -2,7 +2,7 @@
 
 use super::error;
 use crate::common::prelude::*;
-use crate::common::room::MemoryCheck;
+use crate::common::memory_check::MemoryCheck;
 use foldhash::HashSet;
 use json::{Budget, CopyMode, Value};
 

@@ -6,7 +6,7 @@ use super::{NO_PATH, READS, ROOT, budget, document, error, parse_path, rules};
 use crate::common::prelude::*;
 use command_table::KeyFlags;
 use foldhash::HashSet;
-use json::{Budget, Format, Path, Selection, Value};
+use json::{Budget, Format, Path, SelectedValues, Value};
 use protocol::{Argv, Reply, Resp};
 
 struct Options<'a> {
@@ -71,11 +71,11 @@ fn select<'a>(
     path: &Path,
     is_legacy: bool,
     budget: &mut Budget,
-) -> Result<Option<Selection<'a>>, ReplyError> {
+) -> Result<Option<SelectedValues<'a>>, ReplyError> {
     if is_legacy {
-        return Ok(path.first(root, budget).map_err(error)?.map(Selection::One));
+        return Ok(path.first(root, budget).map_err(error)?.map(SelectedValues::One));
     }
-    Ok(Some(Selection::Array(path.try_select(root, budget).map_err(error)?)))
+    Ok(Some(SelectedValues::Array(path.try_select(root, budget).map_err(error)?)))
 }
 
 /// Returns an object with a member for each path. As in Redis, invalid paths are omitted.
@@ -83,7 +83,7 @@ fn by_path<'a>(
     root: &'a Value,
     paths: &[&'a [u8]],
     budget: &mut Budget,
-) -> Result<Selection<'a>, ReplyError> {
+) -> Result<SelectedValues<'a>, ReplyError> {
     let is_legacy = paths.iter().all(|text| Path::is_legacy_text(text));
     let mut members = Vec::new();
     let mut seen = HashSet::default();
@@ -91,7 +91,7 @@ fn by_path<'a>(
         let Ok(path) = Path::parse(text) else { continue };
         members.push((text, select(root, &path, is_legacy, budget)?.ok_or(NO_PATH)?));
     }
-    Ok(Selection::Object(members))
+    Ok(SelectedValues::Object(members))
 }
 
 /// Replies with an array of matches for each path. As in Redis, an invalid path has no matches.
@@ -108,7 +108,7 @@ fn expanded(
             Path::parse(text).map_or(Ok(Vec::new()), |path| path.try_select(root, budget)).map_err(error)?;
         reply.array(matches.len());
         for value in matches {
-            budget.spend_bytes(options.format.added_bytes(&Selection::One(value))).map_err(error)?;
+            budget.spend_bytes(options.format.added_bytes(&SelectedValues::One(value))).map_err(error)?;
             values::in_form(reply, value, options.form, &options.format);
         }
     }

@@ -2,12 +2,12 @@
 
 use super::{NO_KEY, NO_PATH, budget, document_mut, error, parse_path};
 use crate::common::prelude::*;
-use crate::common::room::MemoryCheck;
+use crate::common::memory_check::MemoryCheck;
 use json::{CopyMode, Location, Value, View};
 use protocol::Reply;
 
 /// What a command does with each match.
-pub(super) struct Change<'a> {
+pub(super) struct MatchUpdate<'a> {
     pub key: &'a [u8],
     pub path: &'a [u8],
     /// Whether a match has the type that the command operates on.
@@ -23,16 +23,16 @@ pub(super) struct Change<'a> {
 }
 
 /// The result for each match, in order. A match of the wrong type has `None`.
-pub(super) struct Results<R> {
+pub(super) struct MatchResults<R> {
     pub all: Vec<Option<R>>,
     /// The index of the last match that was changed. The reply for a legacy path contains only this result.
     last: Option<usize>,
     pub is_legacy: bool,
 }
 
-impl<'a> Change<'a> {
-    pub(super) fn new(key: &'a [u8], path: &'a [u8], applies_to: fn(View<'_>) -> bool) -> Change<'a> {
-        Change { key, path, applies_to, added_bytes: 0, appends_text: false, moves_elements: false }
+impl<'a> MatchUpdate<'a> {
+    pub(super) fn new(key: &'a [u8], path: &'a [u8], applies_to: fn(View<'_>) -> bool) -> MatchUpdate<'a> {
+        MatchUpdate { key, path, applies_to, added_bytes: 0, appends_text: false, moves_elements: false }
     }
 
     /// Calls `change` for each match accepted by `applies_to`. If any call fails, the document is left unchanged.
@@ -42,7 +42,7 @@ impl<'a> Change<'a> {
         &self,
         cx: &mut Cx<'_>,
         mut change: impl FnMut(&mut Value, &Location, CopyMode) -> Result<R, ReplyError>,
-    ) -> Result<Results<R>, ReplyError> {
+    ) -> Result<MatchResults<R>, ReplyError> {
         let room = MemoryCheck::of(cx);
         let mut budget = budget::of(cx);
         let mut document = document_mut(&mut cx.keys, self.key)?.ok_or(NO_KEY)?;
@@ -76,16 +76,16 @@ impl<'a> Change<'a> {
         if let (Err(_), Some(before)) = (&outcome, before) {
             *root = before;
         }
-        outcome.map(|()| Results { all, last: order.last().copied(), is_legacy: path.is_legacy() })
+        outcome.map(|()| MatchResults { all, last: order.last().copied(), is_legacy: path.is_legacy() })
     }
 
     /// Counts the change and publishes the keyspace event, if the change was applied to at least one match.
-    pub(super) fn announce<R>(&self, cx: &mut Cx<'_>, results: &Results<R>, event: &str) {
+    pub(super) fn announce<R>(&self, cx: &mut Cx<'_>, results: &MatchResults<R>, event: &str) {
         cx.keys.changed_by(results.last.is_some().into(), self.key, EventClasses::MODULE, event);
     }
 }
 
-impl<R> Results<R> {
+impl<R> MatchResults<R> {
     pub(super) fn last(&self) -> Option<&R> {
         self.all[self.last?].as_ref()
     }

@@ -7,7 +7,7 @@
 //! | a client | `server-identity`, except that Redis-only features always use Redis' semantics |
 //! | the master, the AOF, a slot migration | the command's mark or, if unmarked, the server that logged it |
 
-use super::valkey::{self, Parser, ValkeyBehavior};
+use super::valkey::{self, ParseFn, ValkeyBehavior};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
 use json::valkey::{Path, RedisCompatibility};
@@ -60,7 +60,7 @@ pub(super) fn writer(cx: &Cx<'_>, name: &[u8]) -> JsonWriteOrigin {
 
 /// Runs a write command with the applicable semantics. `in_redis` is the handler for Redis' semantics, and `parse`
 /// parses the arguments for Valkey's.
-pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, parse: Parser) -> HandlerResult {
+pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, parse: ParseFn) -> HandlerResult {
     let argv = args.argv();
     let is_logged_write = cx.session.must_obey();
     let given = mark_of(cx, argv.name());
@@ -102,7 +102,7 @@ fn write_as_redis(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     handler: Handler,
-    parse: Parser,
+    parse: ParseFn,
 ) -> (Option<SemanticsMark>, HandlerResult) {
     let argv = args.argv();
     let changes_before = cx.keys.changes();

@@ -1,10 +1,10 @@
 //! The commands that change numbers, strings and booleans.
 
-use super::matches::{Change, reply_length};
+use super::matches::{MatchUpdate, reply_length};
 use super::valkey::syntax;
 use super::{EXPECTED_STRING, READS_AND_WRITES, ROOT, WRITES, error, operand, rules, values};
 use crate::common::prelude::*;
-use json::{ArithmeticError, Format, Location, Operator, Selection, Value, View};
+use json::{ArithmeticError, Format, Location, Operator, SelectedValues, Value, View};
 use keyspace::types::json::JsonValue;
 use protocol::Resp;
 
@@ -14,7 +14,7 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
     let key = args.key()?;
     let path = args.bytes()?;
     let operand = operand(args.bytes()?);
-    let change = Change::new(key, path, |value| matches!(value, View::Number(_)));
+    let change = MatchUpdate::new(key, path, |value| matches!(value, View::Number(_)));
     let mut failed_at = None;
     let results = change.run(cx, |value, location, _| {
         let operand = operand.as_ref().map_err(Clone::clone)?;
@@ -46,7 +46,7 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
         let all = results.all.iter().map(|result| result.map_or(Value::NULL, Value::from));
         Value::array(&mut all.collect::<Vec<_>>())
     };
-    values::text(&mut cx.reply, &Selection::One(shown.view()), &Format::default());
+    values::text(&mut cx.reply, &SelectedValues::One(shown.view()), &Format::default());
     Ok(())
 }
 
@@ -74,10 +74,10 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let path = if args.left() > 1 { args.bytes()? } else { ROOT };
     let text = args.bytes()?;
     let suffix = operand(text);
-    let change = Change {
+    let change = MatchUpdate {
         added_bytes: text.len(),
         appends_text: true,
-        ..Change::new(key, path, |value| matches!(value, View::String(_)))
+        ..MatchUpdate::new(key, path, |value| matches!(value, View::String(_)))
     };
     let results = change.run(cx, |value, _, _| {
         let suffix = suffix.as_ref().map_err(Clone::clone)?.as_str();
@@ -97,7 +97,7 @@ fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::arity("json.toggle"));
     }
     let (key, path) = (args.key()?, args.bytes()?);
-    let change = Change::new(key, path, |value| value.as_bool().is_some());
+    let change = MatchUpdate::new(key, path, |value| value.as_bool().is_some());
     let results = change.run(cx, |value, _, _| {
         let new = value.as_bool() == Some(false);
         *value = new.into();

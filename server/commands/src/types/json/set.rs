@@ -3,7 +3,7 @@
 use super::valkey::syntax;
 use super::{WRITES, WRONG_TYPE, budget, document_mut, error, parse_path, rules};
 use crate::common::prelude::*;
-use crate::common::room::MemoryCheck;
+use crate::common::memory_check::MemoryCheck;
 use json::{FloatType, SetMode, Target, Value, View};
 use keyspace::object::{SharedObject, TypedValue};
 use keyspace::types::json::JsonValue;

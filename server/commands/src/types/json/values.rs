@@ -1,7 +1,7 @@
 //! Writes JSON values to a reply in each of the supported formats.
 
 use crate::common::score;
-use json::{Format, Number, Output, Selection, View};
+use json::{Format, Number, BoundedOutput, SelectedValues, View};
 use protocol::{Reply, ReplyError};
 
 /// The argument of FORMAT.
@@ -32,7 +32,7 @@ pub(super) const NEEDS_RESP3: ReplyError = ReplyError::fixed("ERR FORMAT argumen
 
 struct ReplyOutput<'r, 'b>(&'r mut Reply<'b>);
 
-impl Output for ReplyOutput<'_, '_> {
+impl BoundedOutput for ReplyOutput<'_, '_> {
     #[inline]
     fn room_for(&mut self, bytes: usize) -> Option<&mut Vec<u8>> {
         self.0.room_for(bytes)
@@ -40,7 +40,7 @@ impl Output for ReplyOutput<'_, '_> {
 }
 
 /// Replies with JSON text as a bulk string.
-pub(super) fn text(reply: &mut Reply<'_>, selection: &Selection<'_>, format: &Format<'_>) {
+pub(super) fn text(reply: &mut Reply<'_>, selection: &SelectedValues<'_>, format: &Format<'_>) {
     let start = reply.out.len();
     format.write(selection, &mut ReplyOutput(reply));
     let len = reply.out.len() - start;
@@ -53,7 +53,7 @@ pub(super) fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: ReplyFormat,
         _ if reply.overflow.is_some() => {}
         (_, ReplyFormat::Text)
         | (View::String(_) | View::Array(_) | View::Object(_), ReplyFormat::NativeScalars) => {
-            text(reply, &Selection::One(value), format);
+            text(reply, &SelectedValues::One(value), format);
         }
         (View::Null, _) => reply.null(),
         (View::Bool(value), _) => reply.boolean(value),

@@ -34,16 +34,16 @@ impl MoveCount {
     }
 }
 
-struct Move<'a> {
+struct MoveArgs<'a> {
     from: &'a [u8],
     to: &'a [u8],
     from_end: End,
     to_end: End,
 }
 
-impl<'a> Move<'a> {
+impl<'a> MoveArgs<'a> {
     fn parse(args: &mut Args<'a>) -> Result<Self, ReplyError> {
-        Ok(Move { from: args.key()?, to: args.key()?, from_end: end(args)?, to_end: end(args)? })
+        Ok(MoveArgs { from: args.key()?, to: args.key()?, from_end: end(args)?, to_end: end(args)? })
     }
 
     fn is_possible(&self, cx: &mut Cx<'_>, amount: &MoveCount) -> Result<bool, ReplyError> {
@@ -52,7 +52,7 @@ impl<'a> Move<'a> {
 
     /// Moves the elements, and replies with them in the order in which they appear in the destination.
     fn run(&self, cx: &mut Cx<'_>, amount: &MoveCount) -> HandlerResult {
-        let &Move { from, to, from_end, to_end } = self;
+        let &MoveArgs { from, to, from_end, to_end } = self;
         let limits = &cx.settings.limits;
         if !self.is_possible(cx, amount)? {
             cx.reply.null_array();
@@ -97,11 +97,11 @@ impl<'a> Move<'a> {
 }
 
 fn lmovem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    Move::parse(args)?.run(cx, &MoveCount::parse(args)?)
+    MoveArgs::parse(args)?.run(cx, &MoveCount::parse(args)?)
 }
 
 fn blmovem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let lists = Move::parse(args)?;
+    let lists = MoveArgs::parse(args)?;
     let deadline_ms = deadline_ms(args.bytes()?, cx.now_ms)?;
     let amount = MoveCount::parse(args)?;
     if !cx.may_wait() || lists.is_possible(cx, &amount)? && !must_queue(cx, BlockedOn::List, lists.from) {

@@ -2,8 +2,8 @@
 
 use crate::common::prelude::*;
 use crate::common::{NUMKEYS, at_least, element, store_result};
-use crate::types::source::{Source, subtract};
-use crate::types::timed::log_all_times;
+use crate::types::source::{SetOperand, subtract};
+use crate::types::field_expiry::log_all_times;
 use keyspace::Ref;
 use keyspace::listpack::Element;
 use keyspace::types::set::{LiveMembers, SetBuilder, SetValue};
@@ -131,14 +131,14 @@ enum Operation {
     Subtract,
 }
 
-type Expiries = foldhash::HashMap<Vec<u8>, i64>;
+type ExpiryByMember = foldhash::HashMap<Vec<u8>, i64>;
 
 impl Operation {
     /// Returns the expiry time that each member of the result inherits from the input sets: the latest for a union, and
     /// otherwise the earliest. A member without a TTL is treated as expiring last.
-    fn expiries(self, result: &SetValue, sets: &[Option<LiveMembers<'_>>]) -> Expiries {
+    fn expiries(self, result: &SetValue, sets: &[Option<LiveMembers<'_>>]) -> ExpiryByMember {
         let choose = if matches!(self, Operation::Unite) { i64::max } else { i64::min };
-        let mut expiries = Expiries::default();
+        let mut expiries = ExpiryByMember::default();
         for live in sets.iter().flatten().filter(|live| live.set.timed_fields().is_some()) {
             let smaller = if live.len() < result.len() { live.iter() } else { result.iter() };
             for member in smaller.map(|member| member.to_text()) {
@@ -166,7 +166,7 @@ impl Operation {
         match self {
             Operation::Unite => unite(sets, limits, show),
             Operation::Subtract => {
-                let sources: Vec<_> = sets.iter().map(|set| set.map(Source::Set)).collect();
+                let sources: Vec<_> = sets.iter().map(|set| set.map(SetOperand::Set)).collect();
                 subtract(&sources).into_iter().for_each(|(member, _)| show(member));
             }
             Operation::Intersect => intersect(sets, |member| {
@@ -259,7 +259,7 @@ fn store_timed(
     cx: &mut Cx<'_>,
     key: &[u8],
     result: SetValue,
-    expiries: &Expiries,
+    expiries: &ExpiryByMember,
     event: &str,
 ) -> HandlerResult {
     let is_logged = (cx.keys.exists(key) || !result.is_empty()) && cx.keys.is_logged();

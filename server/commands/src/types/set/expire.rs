@@ -5,7 +5,7 @@ use crate::common::expiry::ExpiryUnit::{self, Ex, ExAt, Px, PxAt};
 use crate::common::expiry::{Expiry, ExpiryConditions};
 use crate::common::prelude::*;
 use crate::types::hash::syntax::{at_ms, only_one_of};
-use crate::types::timed::{self, Action, ExpireArgs, FieldExpiryCommands};
+use crate::types::field_expiry::{self, ChangeNames, ExpireArgs, FieldExpiryCommands};
 use keyspace::types::ExpiringFields;
 use keyspace::types::set::SetValue;
 use persistence::Feature;
@@ -18,9 +18,9 @@ const MEMBERS_MISSING: ReplyError =
 impl FieldExpiryCommands for SetValue {
     const FEATURE: &'static Feature = &MEMBER_EXPIRY;
     const KEYWORD: &'static [u8] = b"MEMBERS";
-    const EXPIRE: Action = Action { command: b"SPEXPIREAT", event: "sexpire" };
-    const PERSIST: Action = Action { command: b"SPERSIST", event: "spersist" };
-    const REMOVE: Action = Action { command: b"SREM", event: "srem" };
+    const EXPIRE: ChangeNames = ChangeNames { command: b"SPEXPIREAT", event: "sexpire" };
+    const PERSIST: ChangeNames = ChangeNames { command: b"SPERSIST", event: "spersist" };
+    const REMOVE: ChangeNames = ChangeNames { command: b"SREM", event: "srem" };
 }
 
 /// Parses the remaining arguments, and returns the list in `MEMBERS nummembers member …`. For arguments outside that
@@ -52,15 +52,15 @@ fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResu
         conditions.read(args);
         conditions.check()
     })?;
-    timed::expire::<SetValue>(cx, key, ExpireArgs { at_ms, conditions, fields })
+    field_expiry::expire::<SetValue>(cx, key, ExpireArgs { at_ms, conditions, fields })
 }
 
 fn reply_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResult {
-    timed::reply_expiry::<SetValue>(cx, args.key()?, members(args, |_| Ok(()))?, unit)
+    field_expiry::reply_expiry::<SetValue>(cx, args.key()?, members(args, |_| Ok(()))?, unit)
 }
 
 fn spersist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    timed::persist::<SetValue>(cx, args.key()?, members(args, |_| Ok(()))?)
+    field_expiry::persist::<SetValue>(cx, args.key()?, members(args, |_| Ok(()))?)
 }
 
 /// The arguments of SADDEX, after the key.
@@ -100,7 +100,7 @@ fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     drop(set);
     let changes = match expiry {
         _ if !is_allowed => 0,
-        Expiry::At(at_ms) if timed::is_past(cx, at_ms) => {
+        Expiry::At(at_ms) if field_expiry::is_past(cx, at_ms) => {
             let removed = super::remove(cx, key, members)?;
             if removed > 0 {
                 cx.keys.rewrite_with(&[b"SREM", key], members);
@@ -141,9 +141,9 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result
     if let Expiry::At(at_ms) = expiry {
         cx.keys.note_field_expiry(key);
         cx.keys.event(EventClasses::SET, "sexpire", key);
-        timed::log_times::<SetValue>(cx, key, at_ms, members.len(), |at| members.get(at));
+        field_expiry::log_times::<SetValue>(cx, key, at_ms, members.len(), |at| members.get(at));
     } else if has_persisted {
-        timed::log_persist::<SetValue>(cx, key, members);
+        field_expiry::log_persist::<SetValue>(cx, key, members);
     }
     Ok(changes)
 }

@@ -2,7 +2,7 @@
 
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
-use crate::types::timed::log_all_times;
+use crate::types::field_expiry::log_all_times;
 use keyspace::types::ExpiringFields;
 use keyspace::types::set::SetValue;
 use persistence::rdb::types::set::dump_members;

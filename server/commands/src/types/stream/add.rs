@@ -4,12 +4,12 @@ use super::idempotency::{IdmpOption, report_change, take_idmp_option};
 use super::log;
 use super::*;
 use keyspace::types::Limits;
-use keyspace::types::stream::{AppendError, Message, NewId, Trim, TrimResult, TrimTo, content_id};
+use keyspace::types::stream::{AppendError, IdmpKey, NewId, TrimOptions, TrimResult, TrimStrategy, content_id};
 
 /// The options of XADD and XTRIM.
 #[derive(Default)]
 struct Options<'a> {
-    to: Option<TrimTo>,
+    to: Option<TrimStrategy>,
     approximate: bool,
     limit: Option<i64>,
     /// The argument index of the threshold, which may be preceded by `~` or `=`.
@@ -31,9 +31,9 @@ impl<'a> Options<'a> {
                 let max = options.threshold(args)?.i64()?;
                 let max = u64::try_from(max);
                 let max = max.map_err(|_| ReplyError::fixed("ERR The MAXLEN argument must be >= 0."))?;
-                options.to = Some(TrimTo::MaxLen(max));
+                options.to = Some(TrimStrategy::MaxLen(max));
             } else if option(args, "MINID") {
-                options.to = Some(TrimTo::MinId(id(options.threshold(args)?.bytes()?)?));
+                options.to = Some(TrimStrategy::MinId(id(options.threshold(args)?.bytes()?)?));
             } else if option(args, "LIMIT") {
                 options.limit = Some(args.i64()?);
                 if options.limit < Some(0) {
@@ -73,7 +73,7 @@ impl<'a> Options<'a> {
 
     /// Validates the trimming options and returns the trim to perform, if any. `obeyed` means that the command comes
     /// from the master or the AOF. Such a command has an exact threshold, so LIMIT is ignored.
-    fn trim(&self, is_add: bool, obeyed: bool, limits: &Limits) -> Result<Option<Trim>, ReplyError> {
+    fn trim(&self, is_add: bool, obeyed: bool, limits: &Limits) -> Result<Option<TrimOptions>, ReplyError> {
         let refuse = |text| Err(ReplyError::fixed(text));
         if self.to.is_none() && self.limit.is_some_and(|limit| limit > 0) {
             return refuse("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
@@ -87,13 +87,13 @@ impl<'a> Options<'a> {
         let limit = if obeyed { Some(0) } else { self.limit.map(|limit| limit as u64) };
         Ok(self
             .to
-            .map(|to| if self.approximate { Trim::approximate(to, limit, limits) } else { Trim::exact(to) }))
+            .map(|to| if self.approximate { TrimOptions::approximate(to, limit, limits) } else { TrimOptions::exact(to) }))
     }
 
     /// Returns the exact threshold that has the same effect as the approximate one.
     fn exact_threshold(&self, stream: &StreamValue) -> String {
         match self.to {
-            Some(TrimTo::MaxLen(_)) => stream.len().to_string(),
+            Some(TrimStrategy::MaxLen(_)) => stream.len().to_string(),
             _ => stream.first_id_with_deleted().to_string(),
         }
     }
@@ -174,11 +174,11 @@ fn add_with_options(
     cx: &mut Cx<'_>,
     entry: &NewEntry<'_>,
     options: &Options<'_>,
-    trim: Option<Trim>,
+    trim: Option<TrimOptions>,
 ) -> HandlerResult {
     let key = entry.key;
     let mut content = None;
-    let message = options.sender.map(|IdmpOption { producer, idempotent_id }| Message {
+    let message = options.sender.map(|IdmpOption { producer, idempotent_id }| IdmpKey {
         producer,
         idempotent_id: idempotent_id.unwrap_or_else(|| content.insert(content_id(entry.fields))),
     });
@@ -230,7 +230,7 @@ fn add_with_options(
 }
 
 /// Replies to a duplicate message with the ID of the original entry.
-fn report_duplicate(cx: &mut Cx<'_>, key: &[u8], message: Message<'_>, entry: Option<StreamId>) {
+fn report_duplicate(cx: &mut Cx<'_>, key: &[u8], message: IdmpKey<'_>, entry: Option<StreamId>) {
     report_change(cx, key);
     let Some(entry) = entry else { return cx.reply.null() };
     reply_id(&mut cx.reply, entry);
@@ -266,7 +266,7 @@ fn refuse(cx: &mut Cx<'_>, key: &[u8], is_new: bool, error: AppendError) -> Hand
     Err(state_error(error))
 }
 
-fn trim_with(stream: &mut StreamValue, trim: &Trim, references: ReferencePolicy) -> TrimResult {
+fn trim_with(stream: &mut StreamValue, trim: &TrimOptions, references: ReferencePolicy) -> TrimResult {
     match references {
         ReferencePolicy::Keep => TrimResult { from_front: stream.trim(trim), ..TrimResult::default() },
         _ => stream.trim_with(trim, references),

@@ -2,20 +2,20 @@
 
 use super::group::touch_consumer;
 use super::log;
-use super::log::{PendingEntryState, Progress};
+use super::log::{PendingEntryState, GroupPosition};
 use super::*;
 use keyspace::types::stream::{AutoClaimOptions, ClaimOptions, ClaimOutcome, DeletedEntry};
 
 /// The key, the group and the new consumer of claimed entries.
-struct Target<'a> {
+struct ClaimTarget<'a> {
     key: &'a [u8],
     group: &'a [u8],
     consumer: &'a [u8],
 }
 
-impl<'a> Target<'a> {
-    fn parse(args: &mut Args<'a>) -> Result<Target<'a>, ReplyError> {
-        Ok(Target { key: args.key()?, group: args.bytes()?, consumer: args.bytes()? })
+impl<'a> ClaimTarget<'a> {
+    fn parse(args: &mut Args<'a>) -> Result<ClaimTarget<'a>, ReplyError> {
+        Ok(ClaimTarget { key: args.key()?, group: args.bytes()?, consumer: args.bytes()? })
     }
 
     fn check(&self, cx: &mut Cx<'_>) -> HandlerResult {
@@ -50,9 +50,9 @@ impl<'a> Target<'a> {
         cx.keys.stream_mut(self.key)?.ok_or_else(|| no_key_or_group(self.key, self.group))
     }
 
-    fn progress(&self, cx: &Cx<'_>) -> Result<Progress, ReplyError> {
+    fn progress(&self, cx: &Cx<'_>) -> Result<GroupPosition, ReplyError> {
         let group = cx.keys.held_stream(self.key).and_then(|stream| stream.group(self.group));
-        group.map(Progress::of).ok_or_else(|| no_key_or_group(self.key, self.group))
+        group.map(GroupPosition::of).ok_or_else(|| no_key_or_group(self.key, self.group))
     }
 
     /// Updates the consumer's seen time, creating the consumer if necessary.
@@ -132,7 +132,7 @@ impl Options {
 }
 
 fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let target = Target::parse(args)?;
+    let target = ClaimTarget::parse(args)?;
     target.check(cx)?;
     let min_idle_ms = integer(args, "ERR Invalid min-idle-time argument for XCLAIM")?.max(0);
     // The options begin after the last valid ID.
@@ -176,7 +176,7 @@ fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn xautoclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     /// Redis' maximum COUNT, above which its counters would overflow.
     const COUNT_MAX: i64 = i64::MAX / 16;
-    let target = Target::parse(args)?;
+    let target = ClaimTarget::parse(args)?;
     // As in Redis, look up the key first, but report a failed lookup only after the arguments have been validated.
     let found = target.check(cx);
     let min_idle_ms = integer(args, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?.max(0);

@@ -5,7 +5,7 @@ use super::*;
 
 /// The result of XDELEX and XACKDEL for one ID.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Outcome {
+enum DeleteOutcome {
     NotFound = -1,
     Deleted = 1,
     /// With ACKED, the entry was kept because at least one group has not acknowledged it.
@@ -13,14 +13,14 @@ enum Outcome {
 }
 
 /// The arguments of XDELEX and XACKDEL after the key and the group.
-struct Request<'a> {
+struct DeleteArgs<'a> {
     references: ReferencePolicy,
     /// The unparsed IDs. They are parsed only if the stream exists.
     ids: IdList<'a>,
 }
 
-impl<'a> Request<'a> {
-    fn parse(args: &mut Args<'a>) -> Result<Request<'a>, ReplyError> {
+impl<'a> DeleteArgs<'a> {
+    fn parse(args: &mut Args<'a>) -> Result<DeleteArgs<'a>, ReplyError> {
         const NOT_POSITIVE: ReplyError = ReplyError::fixed("ERR Number of IDs must be a positive integer");
         const TOO_FEW: ReplyError =
             ReplyError::fixed("ERR The `numids` parameter must match the number of arguments");
@@ -34,38 +34,38 @@ impl<'a> Request<'a> {
             }
         }
         let ids = ids.ok_or(ReplyError::SYNTAX)?;
-        Ok(Request { references: references.unwrap_or_default(), ids })
+        Ok(DeleteArgs { references: references.unwrap_or_default(), ids })
     }
 
     fn reply_not_found(&self, reply: &mut Reply<'_>) {
         reply.array(self.ids.len);
-        (0..self.ids.len).for_each(|_| reply.integer(Outcome::NotFound as i64));
+        (0..self.ids.len).for_each(|_| reply.integer(DeleteOutcome::NotFound as i64));
     }
 }
 
 /// Deletes entries, and collects the changes to propagate.
 #[derive(Default)]
-struct Deletion {
+struct EntryDeleter {
     references: ReferencePolicy,
     deleted: Vec<StreamId>,
     /// With DELREF, the IDs to remove from every group's pending entries list.
     unreferenced: Vec<StreamId>,
 }
 
-impl Deletion {
+impl EntryDeleter {
     /// Deletes an entry if the reference policy allows it. `group` names the group that has just acknowledged the
     /// entry, and is empty for XDELEX.
-    fn delete(&mut self, stream: &mut StreamValue, id: StreamId, group: &[u8]) -> Outcome {
+    fn delete(&mut self, stream: &mut StreamValue, id: StreamId, group: &[u8]) -> DeleteOutcome {
         match self.references {
-            ReferencePolicy::Respect if stream.is_referred_to(id, group) => return Outcome::StillReferenced,
+            ReferencePolicy::Respect if stream.is_referred_to(id, group) => return DeleteOutcome::StillReferenced,
             ReferencePolicy::Delete => self.unreferenced.push(id),
             _ => {}
         }
         if stream.delete_all(&[id]) == 0 {
-            return Outcome::NotFound;
+            return DeleteOutcome::NotFound;
         }
         self.deleted.push(id);
-        Outcome::Deleted
+        DeleteOutcome::Deleted
     }
 
     /// Removes the `unreferenced` IDs from all pending entries lists, then records and propagates the changes. Adds
@@ -104,13 +104,13 @@ fn xdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn xdelex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let stream = cx.keys.stream_mut(key)?;
-    let request = Request::parse(args)?;
+    let request = DeleteArgs::parse(args)?;
     let Some(stream) = stream else {
         request.reply_not_found(&mut cx.reply);
         return Ok(());
     };
     let ids = request.ids.parse()?;
-    let mut deletion = Deletion { references: request.references, ..Deletion::default() };
+    let mut deletion = EntryDeleter { references: request.references, ..EntryDeleter::default() };
     cx.reply.array(ids.len());
     for id in ids {
         cx.reply.integer(deletion.delete(stream, id, b"") as i64);
@@ -122,22 +122,22 @@ fn xdelex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn xackdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, name) = (args.key()?, args.bytes()?);
     let exists = cx.keys.stream(key)?.is_some_and(|stream| stream.group(name).is_some());
-    let request = Request::parse(args)?;
+    let request = DeleteArgs::parse(args)?;
     let Some(stream) = cx.keys.stream_mut(key)?.filter(|_| exists) else {
         cx.keys.unchanged();
         request.reply_not_found(&mut cx.reply);
         return Ok(());
     };
     let mut ids = request.ids.parse()?;
-    let mut deletion = Deletion { references: request.references, ..Deletion::default() };
+    let mut deletion = EntryDeleter { references: request.references, ..EntryDeleter::default() };
     cx.reply.array(ids.len());
     ids.retain(|&id| {
         let was_pending = stream.group_mut(name).is_some_and(|group| group.acknowledge(id));
         cx.reply.integer(match was_pending.then(|| deletion.delete(stream, id, name)) {
-            None => Outcome::NotFound,
-            Some(Outcome::StillReferenced) => Outcome::StillReferenced,
+            None => DeleteOutcome::NotFound,
+            Some(DeleteOutcome::StillReferenced) => DeleteOutcome::StillReferenced,
             // A pending entry is reported as deleted even if it was already gone from the stream.
-            Some(_) => Outcome::Deleted,
+            Some(_) => DeleteOutcome::Deleted,
         } as i64);
         was_pending
     });

@@ -72,7 +72,7 @@ fn limit_entries_read(cx: &mut Cx<'_>, args: &Args<'_>, key: &[u8], name: &[u8])
     if added.is_some() && stream.group(name).and_then(ConsumerGroup::entries_read) > added {
         let group = group_mut(cx, key, name)?;
         group.set_id(group.last_id(), added);
-        let progress = log::Progress::of(group);
+        let progress = log::GroupPosition::of(group);
         cx.keys.rewrite(&args.argv().iter().collect::<Vec<_>>());
         log::progress(cx, key, name, progress);
     }

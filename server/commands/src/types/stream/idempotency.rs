@@ -2,7 +2,7 @@
 
 use super::log;
 use super::*;
-use keyspace::types::stream::{IdmpLimits, Message};
+use keyspace::types::stream::{IdmpLimits, IdmpKey};
 use std::ops::RangeInclusive;
 
 /// `IDMP producer id` or `IDMPAUTO producer`.
@@ -90,7 +90,7 @@ fn xcfgset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// expired here yet.
 fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let message = Message { producer: args.bytes()?, idempotent_id: args.bytes()? };
+    let message = IdmpKey { producer: args.bytes()?, idempotent_id: args.bytes()? };
     let entry = id(args.bytes()?)?;
     let obeys = cx.session.must_obey();
     let stream = cx.keys.stream_mut(key)?.ok_or(ReplyError::NO_SUCH_KEY)?;

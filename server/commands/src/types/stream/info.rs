@@ -3,7 +3,7 @@
 use super::*;
 use crate::common::help::help;
 use config::Identity;
-use keyspace::types::stream::{Consumer, Group as ConsumerGroup, Idempotency, PendingEntry};
+use keyspace::types::stream::{Consumer, Group as ConsumerGroup, IdmpState, PendingEntry};
 
 /// The default number of entries, and of pending entries, that FULL shows.
 const FULL_COUNT: usize = 10;
@@ -90,7 +90,7 @@ fn reply_common_fields(reply: &mut Reply<'_>, stream: &StreamValue) {
 fn idmp_fields(stream: &StreamValue) -> [(&'static str, u64); 6] {
     let limits = stream.idmp_limits();
     let records = stream.idempotency();
-    let counters = records.map(Idempotency::counters).unwrap_or_default();
+    let counters = records.map(IdmpState::counters).unwrap_or_default();
     [
         ("idmp-duration", limits.duration_seconds),
         ("idmp-maxsize", limits.max_size),

@@ -20,14 +20,14 @@ pub(super) struct PendingEntryState<'a> {
 
 /// How far a group has read.
 #[derive(Clone, Copy)]
-pub(super) struct Progress {
+pub(super) struct GroupPosition {
     pub last_id: StreamId,
     entries_read: Option<i64>,
 }
 
-impl Progress {
-    pub(super) fn of(group: &ConsumerGroup) -> Progress {
-        Progress { last_id: group.last_id(), entries_read: group.entries_read() }
+impl GroupPosition {
+    pub(super) fn of(group: &ConsumerGroup) -> GroupPosition {
+        GroupPosition { last_id: group.last_id(), entries_read: group.entries_read() }
     }
 
     /// Calls `log` with the command that sets this progress.
@@ -71,7 +71,7 @@ pub(super) fn delivery(
     key: &[u8],
     (group, consumer): (&[u8], &[u8]),
     ids: &[StreamId],
-    progress: Progress,
+    progress: GroupPosition,
 ) {
     let db = cx.keys.db();
     cx.keys.effects().withdraw_follow_up(db, &[b"XGROUP", b"SETID", key, group]);
@@ -107,7 +107,7 @@ pub(super) fn redelivery(cx: &mut Cx<'_>, key: &[u8], (name, consumer): (&[u8], 
 }
 
 /// Logs how far a group has read.
-pub(super) fn progress(cx: &mut Cx<'_>, key: &[u8], group: &[u8], progress: Progress) {
+pub(super) fn progress(cx: &mut Cx<'_>, key: &[u8], group: &[u8], progress: GroupPosition) {
     if cx.keys.is_logged() {
         progress.with_command(key, group, |command| cx.keys.log_also(command));
     }
@@ -116,7 +116,7 @@ pub(super) fn progress(cx: &mut Cx<'_>, key: &[u8], group: &[u8], progress: Prog
 /// Logs how far each group of a stream has read.
 pub(super) fn progress_of_all(cx: &mut Cx<'_>, key: &[u8]) {
     let groups = cx.keys.held_stream(key).into_iter().flat_map(StreamValue::groups);
-    let groups: Vec<_> = groups.map(|(name, group)| (name.to_vec(), Progress::of(group))).collect();
+    let groups: Vec<_> = groups.map(|(name, group)| (name.to_vec(), GroupPosition::of(group))).collect();
     groups.into_iter().for_each(|(name, group)| progress(cx, key, &name, group));
 }
 

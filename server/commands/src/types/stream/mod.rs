@@ -16,7 +16,7 @@ mod log;
 mod pending;
 mod range;
 mod read;
-mod release;
+mod nack;
 mod type_commands;
 
 use crate::common::element;

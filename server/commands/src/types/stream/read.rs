@@ -3,7 +3,7 @@
 use super::budget::ReplyBudget;
 use super::group::touch_consumer;
 use super::log;
-use super::log::Progress;
+use super::log::GroupPosition;
 use super::*;
 use crate::common::deadline;
 use keyspace::types::stream::{Group as ConsumerGroup, PendingEntry};
@@ -11,7 +11,7 @@ use protocol::{ArgVec, Resp};
 use session::BlockedOn;
 
 /// The arguments of XREAD or XREADGROUP.
-struct Query<'a> {
+struct ReadArgs<'a> {
     budget: ReplyBudget,
     /// The deadline if BLOCK is given. `Some(None)` blocks without a timeout.
     block: Option<Option<i64>>,
@@ -19,14 +19,14 @@ struct Query<'a> {
     ack: bool,
     /// CLAIM: pending entries that were idle for this long are delivered before new ones.
     min_idle_ms: Option<i64>,
-    reader: Option<Reader<'a>>,
+    reader: Option<GroupConsumer<'a>>,
     keys: Vec<&'a [u8]>,
     ids: Vec<&'a [u8]>,
 }
 
 /// A consumer and its group.
 #[derive(Clone, Copy)]
-struct Reader<'a> {
+struct GroupConsumer<'a> {
     group: &'a [u8],
     consumer: &'a [u8],
 }
@@ -34,11 +34,11 @@ struct Reader<'a> {
 /// Represents XREADGROUP's `>` ID: entries that the group has not read yet.
 const NEW: StreamId = StreamId::MAX;
 
-impl<'a> Query<'a> {
-    fn parse(cx: &Cx<'_>, args: &mut Args<'a>, is_group: bool) -> Result<Query<'a>, ReplyError> {
+impl<'a> ReadArgs<'a> {
+    fn parse(cx: &Cx<'_>, args: &mut Args<'a>, is_group: bool) -> Result<ReadArgs<'a>, ReplyError> {
         let name = cx.name();
         let now_ms = cx.now_ms;
-        let mut query = Query {
+        let mut query = ReadArgs {
             budget: ReplyBudget::unlimited(&cx.reply),
             block: None,
             ack: true,
@@ -57,7 +57,7 @@ impl<'a> Query<'a> {
                 if !is_group {
                     return Err(group_only("GROUP"));
                 }
-                query.reader = Some(Reader { group: args.bytes()?, consumer: args.bytes()? });
+                query.reader = Some(GroupConsumer { group: args.bytes()?, consumer: args.bytes()? });
             } else if args.flag("NOACK") {
                 if !is_group {
                     return Err(group_only("NOACK"));
@@ -120,11 +120,11 @@ fn group_only(option: &str) -> ReplyError {
 fn position(
     cx: &mut Cx<'_>,
     key: &[u8],
-    reader: Option<Reader<'_>>,
+    reader: Option<GroupConsumer<'_>>,
     text: &[u8],
 ) -> Result<StreamId, ReplyError> {
     let stream = cx.keys.stream(key)?;
-    if let Some(Reader { group, .. }) = reader
+    if let Some(GroupConsumer { group, .. }) = reader
         && stream.is_none_or(|stream| stream.group(group).is_none())
     {
         let key = String::from_utf8_lossy(key);
@@ -153,7 +153,7 @@ fn position(
 }
 
 fn read(cx: &mut Cx<'_>, args: &mut Args<'_>, is_group: bool) -> HandlerResult {
-    let query = Query::parse(cx, args, is_group)?;
+    let query = ReadArgs::parse(cx, args, is_group)?;
     let each = query.keys.iter().zip(&query.ids);
     let after =
         each.map(|(key, text)| position(cx, key, query.reader, text)).collect::<Result<Vec<_>, _>>()?;
@@ -182,7 +182,7 @@ fn read(cx: &mut Cx<'_>, args: &mut Args<'_>, is_group: bool) -> HandlerResult {
 }
 
 /// Blocks the client if BLOCK is given and the command may block. Otherwise replies with null.
-fn wait(cx: &mut Cx<'_>, query: &Query<'_>, after: &[StreamId]) {
+fn wait(cx: &mut Cx<'_>, query: &ReadArgs<'_>, after: &[StreamId]) {
     let Some(deadline_ms) = query.block.filter(|_| cx.may_wait()) else {
         return cx.reply.null_array();
     };
@@ -247,9 +247,9 @@ fn serve(cx: &mut Cx<'_>, key: &[u8], after: StreamId, budget: &ReplyBudget) -> 
 fn serve_group(
     cx: &mut Cx<'_>,
     key: &[u8],
-    reader: Reader<'_>,
+    reader: GroupConsumer<'_>,
     after: StreamId,
-    query: &Query<'_>,
+    query: &ReadArgs<'_>,
 ) -> Result<bool, ReplyError> {
     let stream = cx.keys.stream(key)?;
     let had =
@@ -271,8 +271,8 @@ fn serve_group(
     Ok(true)
 }
 
-fn deliver(cx: &mut Cx<'_>, key: &[u8], reader: Reader<'_>, query: &Query<'_>) -> HandlerResult {
-    let Reader { group, consumer } = reader;
+fn deliver(cx: &mut Cx<'_>, key: &[u8], reader: GroupConsumer<'_>, query: &ReadArgs<'_>) -> HandlerResult {
+    let GroupConsumer { group, consumer } = reader;
     let now_ms = cx.now_ms;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(stream) = keys.stream_mut(key)? else { return Ok(()) };
@@ -284,7 +284,7 @@ fn deliver(cx: &mut Cx<'_>, key: &[u8], reader: Reader<'_>, query: &Query<'_>) -
             ids.push(entry.id);
             query.budget.spend(reply)
         });
-        progress = after.map(Progress::of);
+        progress = after.map(GroupPosition::of);
         ids.len()
     });
     log_delivery(cx, key, reader, query, &ids, progress);
@@ -295,10 +295,10 @@ fn deliver(cx: &mut Cx<'_>, key: &[u8], reader: Reader<'_>, query: &Query<'_>) -
 fn log_delivery(
     cx: &mut Cx<'_>,
     key: &[u8],
-    reader: Reader<'_>,
-    query: &Query<'_>,
+    reader: GroupConsumer<'_>,
+    query: &ReadArgs<'_>,
     ids: &[StreamId],
-    progress: Option<Progress>,
+    progress: Option<GroupPosition>,
 ) {
     match progress.filter(|_| cx.keys.is_logged()) {
         Some(progress) if query.ack => log::delivery(cx, key, (reader.group, reader.consumer), ids, progress),
@@ -312,15 +312,15 @@ fn log_delivery(
 fn claim_and_deliver(
     cx: &mut Cx<'_>,
     key: &[u8],
-    reader: Reader<'_>,
-    query: &Query<'_>,
+    reader: GroupConsumer<'_>,
+    query: &ReadArgs<'_>,
 ) -> Result<bool, ReplyError> {
     // Deliver nothing on a retry while writes are paused. This can happen because a timer, not just a write, can
     // trigger the retry.
     if cx.is_retry && cx.server.data.are_writes_paused() {
         return Ok(false);
     }
-    let Reader { group, consumer } = reader;
+    let GroupConsumer { group, consumer } = reader;
     let now_ms = cx.now_ms;
     if touch_consumer(cx, key, group, consumer) {
         log::new_consumer(cx, key, group, consumer);
@@ -349,7 +349,7 @@ fn claim_and_deliver(
             new.push(entry.id);
             query.budget.spend(reply)
         });
-        progress = after.map(Progress::of).filter(|_| !new.is_empty());
+        progress = after.map(GroupPosition::of).filter(|_| !new.is_empty());
     }
     if claimed.is_empty() && new.is_empty() {
         cx.keys.unchanged();
@@ -378,7 +378,7 @@ fn reply_with_history(reply: &mut Reply<'_>, entry: &StreamEntry<'_>, idle_ms: i
 fn deliver_again(
     cx: &mut Cx<'_>,
     key: &[u8],
-    reader: Reader<'_>,
+    reader: GroupConsumer<'_>,
     after: StreamId,
     budget: &ReplyBudget,
 ) -> HandlerResult {

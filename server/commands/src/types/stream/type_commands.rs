@@ -15,7 +15,7 @@ impl TypeCommands for StreamValue {
         super::pending::COMMANDS,
         super::range::COMMANDS,
         super::read::COMMANDS,
-        super::release::COMMANDS,
+        super::nack::COMMANDS,
     ];
     const EVENTS: EventClasses = EventClasses::STREAM;
     const DIGEST_NUMBER: u32 = 6;

@@ -276,21 +276,21 @@ enum Overflow {
 
 /// An integer field of BITFIELD.
 #[derive(Clone, Copy)]
-struct Field {
+struct BitfieldSpec {
     signed: bool,
     /// The width in bits: 1 to 64 if signed, and 1 to 63 if unsigned.
     width: u32,
     at: u64,
 }
 
-enum Op {
+enum BitfieldOp {
     Get,
     Set(i64, Overflow),
     Add(i64, Overflow),
 }
 
-impl Field {
-    fn parse(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Field, ReplyError> {
+impl BitfieldSpec {
+    fn parse(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<BitfieldSpec, ReplyError> {
         const TYPE: ReplyError = ReplyError::fixed(
             "ERR Invalid bitfield type. Signed types are i1 to i64, and unsigned types are u1 to u63.",
         );
@@ -301,7 +301,7 @@ impl Field {
         };
         let most = if signed { 64 } else { 63 };
         let width = parse_i64(width).filter(|width| (1..=most).contains(width)).ok_or(TYPE)? as u32;
-        Ok(Field { signed, width, at: offset(cx, args.bytes()?, Some(width))? })
+        Ok(BitfieldSpec { signed, width, at: offset(cx, args.bytes()?, Some(width))? })
     }
 
     fn last(&self) -> u64 {
@@ -348,16 +348,16 @@ impl Field {
     }
 }
 
-fn parse_ops(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<(Field, Op)>, ReplyError> {
+fn parse_ops(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<(BitfieldSpec, BitfieldOp)>, ReplyError> {
     let mut ops = Vec::new();
     let mut overflow = Overflow::Wrap;
     while !args.is_empty() {
         if args.left() >= 3 && args.flag("GET") {
-            ops.push((Field::parse(cx, args)?, Op::Get));
+            ops.push((BitfieldSpec::parse(cx, args)?, BitfieldOp::Get));
         } else if args.left() >= 4 && args.flag("SET") {
-            ops.push((Field::parse(cx, args)?, Op::Set(args.i64()?, overflow)));
+            ops.push((BitfieldSpec::parse(cx, args)?, BitfieldOp::Set(args.i64()?, overflow)));
         } else if args.left() >= 4 && args.flag("INCRBY") {
-            ops.push((Field::parse(cx, args)?, Op::Add(args.i64()?, overflow)));
+            ops.push((BitfieldSpec::parse(cx, args)?, BitfieldOp::Add(args.i64()?, overflow)));
         } else if args.left() >= 2 && args.flag("OVERFLOW") {
             overflow = if args.flag("WRAP") {
                 Overflow::Wrap
@@ -377,14 +377,14 @@ fn parse_ops(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<(Field, Op)>, Reply
 
 /// Runs the operations in order, appends their results to `replies`, and returns the number of changes. A result is
 /// `None` if the operation overflowed under OVERFLOW FAIL.
-fn run_ops(ops: &[(Field, Op)], bytes: &mut [u8], replies: &mut Vec<Option<i64>>) -> usize {
+fn run_ops(ops: &[(BitfieldSpec, BitfieldOp)], bytes: &mut [u8], replies: &mut Vec<Option<i64>>) -> usize {
     let mut changes = 0;
-    let mut run = |field: &Field, op: &Op| {
+    let mut run = |field: &BitfieldSpec, op: &BitfieldOp| {
         let old = field.get(bytes);
         let (new, reply_new) = match *op {
-            Op::Get => return Some(old),
-            Op::Set(value, overflow) => (field.fit(value, 0, overflow)?, false),
-            Op::Add(more, overflow) => (field.fit(old, more, overflow)?, true),
+            BitfieldOp::Get => return Some(old),
+            BitfieldOp::Set(value, overflow) => (field.fit(value, 0, overflow)?, false),
+            BitfieldOp::Add(more, overflow) => (field.fit(old, more, overflow)?, true),
         };
         field.put(bytes, new);
         changes += usize::from(old != new);
@@ -395,11 +395,11 @@ fn run_ops(ops: &[(Field, Op)], bytes: &mut [u8], replies: &mut Vec<Option<i64>>
 }
 
 /// An inclusive bit range, and the BITFIELD operations that fall within it.
-type Step<'a> = ((u64, u64), &'a [(Field, Op)]);
+type BitfieldOpGroup<'a> = ((u64, u64), &'a [(BitfieldSpec, BitfieldOp)]);
 
 /// Groups consecutive operations with nearby offsets, so that the bytes between groups are not copied if the string is
 /// shared. Field offsets become relative to the first byte of their group.
-fn steps(ops: &mut [(Field, Op)]) -> impl Iterator<Item = Step<'_>> {
+fn steps(ops: &mut [(BitfieldSpec, BitfieldOp)]) -> impl Iterator<Item = BitfieldOpGroup<'_>> {
     const NEAR_BITS: u64 = 8 * keyspace::entry::INLINE_MAX as u64;
     ops.chunk_by_mut(|(a, _), (b, _)| a.at.abs_diff(b.at) <= NEAR_BITS).map(|ops| {
         let first = ops.iter().map(|(field, _)| field.at).min().unwrap_or(0);
@@ -412,7 +412,7 @@ fn steps(ops: &mut [(Field, Op)]) -> impl Iterator<Item = Step<'_>> {
 fn bitfield_of(cx: &mut Cx<'_>, args: &mut Args<'_>, read_only: bool) -> HandlerResult {
     let key = args.key()?;
     let mut ops = parse_ops(cx, args)?;
-    let last = ops.iter().filter(|(_, op)| !matches!(op, Op::Get)).map(|(field, _)| field.last()).max();
+    let last = ops.iter().filter(|(_, op)| !matches!(op, BitfieldOp::Get)).map(|(field, _)| field.last()).max();
     let mut replies = Vec::new();
     match last {
         Some(_) if read_only => {

@@ -40,30 +40,30 @@ const OPERATIONS: [(&str, BitOperation); 8] = [
 
 /// The value of a source key. Sources are read piece by piece, so that compressed strings need not all be decompressed
 /// at the same time.
-enum Source<'v> {
+enum SourceString<'v> {
     String(StringRef<'v>),
     Integer(String),
 }
 
-impl<'v> Source<'v> {
+impl<'v> SourceString<'v> {
     /// Treats a missing key as an empty string.
-    fn of(value: Option<ValueRef<'v>>) -> Source<'v> {
+    fn of(value: Option<ValueRef<'v>>) -> SourceString<'v> {
         match value {
-            None | Some(ValueRef::Object(_)) => Source::String(StringRef::from(&[][..])),
-            Some(ValueRef::String(string)) => Source::String(string),
-            Some(ValueRef::Int(n)) => Source::Integer(n.to_string()),
+            None | Some(ValueRef::Object(_)) => SourceString::String(StringRef::from(&[][..])),
+            Some(ValueRef::String(string)) => SourceString::String(string),
+            Some(ValueRef::Int(n)) => SourceString::Integer(n.to_string()),
         }
     }
 
     fn is_plain(&self) -> bool {
-        !matches!(self, Source::String(string) if string.as_plain().is_none())
+        !matches!(self, SourceString::String(string) if string.as_plain().is_none())
     }
 
     /// Returns the bytes in `start..end`, clamped to the string's length.
     fn piece(&self, start: usize, end: usize) -> Cow<'_, [u8]> {
         let string = match self {
-            Source::String(string) => *string,
-            Source::Integer(text) => text.as_bytes().into(),
+            SourceString::String(string) => *string,
+            SourceString::Integer(text) => text.as_bytes().into(),
         };
         if start < string.len() { string.range(start..end.min(string.len())) } else { Cow::default() }
     }
@@ -71,7 +71,7 @@ impl<'v> Source<'v> {
 
 impl BitOperation {
     /// Combines strings of up to `len` bytes.
-    fn all<const PIECE: usize>(self, sources: &[Source<'_>], len: usize) -> Vec<u8> {
+    fn all<const PIECE: usize>(self, sources: &[SourceString<'_>], len: usize) -> Vec<u8> {
         let mut result = Vec::with_capacity(len);
         for start in (0..len).step_by(PIECE) {
             let end = len.min(start + PIECE);
@@ -177,8 +177,8 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResu
     }
     let held = |key, found: bool| if found { cx.keys.held(key).map(Entry::value) } else { None };
     let keys = args.argv().tail(3);
-    let sources: Vec<_> = keys.iter().zip(found).map(|(key, found)| Source::of(held(key, found))).collect();
-    let mut result = match sources.iter().all(Source::is_plain) {
+    let sources: Vec<_> = keys.iter().zip(found).map(|(key, found)| SourceString::of(held(key, found))).collect();
+    let mut result = match sources.iter().all(SourceString::is_plain) {
         true => combine.all::<CACHED_PIECE>(&sources, len),
         false => combine.all::<DECODED_PIECE>(&sources, len),
     };

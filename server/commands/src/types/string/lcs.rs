@@ -39,13 +39,13 @@ impl Options {
 }
 
 /// The dynamic programming table, which holds the LCS length for every pair of prefixes of the two strings.
-struct Lengths {
+struct LcsTable {
     cells: Vec<u32>,
     width: usize,
 }
 
-impl Lengths {
-    fn of(a: &[u8], b: &[u8]) -> Lengths {
+impl LcsTable {
+    fn of(a: &[u8], b: &[u8]) -> LcsTable {
         let width = b.len() + 1;
         let mut cells = vec![0u32; (a.len() + 1) * width];
         for (i, x) in a.iter().enumerate() {
@@ -54,7 +54,7 @@ impl Lengths {
                 row[j + 1] = if x == y { above[j] + 1 } else { above[j + 1].max(row[j]) };
             }
         }
-        Lengths { cells, width }
+        LcsTable { cells, width }
     }
 
     /// Returns the LCS length of `a[..i]` and `b[..j]`.
@@ -69,22 +69,22 @@ const CHECKED_BYTES_MIN: u128 = 16 << 20;
 
 /// A run of bytes that occurs in both strings: its start in each string, and its length.
 #[derive(Clone, Copy)]
-struct Run {
+struct MatchRange {
     a: usize,
     b: usize,
     len: usize,
 }
 
 /// Returns the runs that make up the longest common subsequence, in reverse order.
-fn runs(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Run> {
+fn runs(a: &[u8], b: &[u8], lengths: &LcsTable) -> Vec<MatchRange> {
     let (mut i, mut j) = (a.len(), b.len());
-    let mut runs: Vec<Run> = Vec::new();
+    let mut runs: Vec<MatchRange> = Vec::new();
     while i > 0 && j > 0 {
         if a[i - 1] == b[j - 1] {
             (i, j) = (i - 1, j - 1);
             match runs.last_mut() {
-                Some(run) if (run.a, run.b) == (i + 1, j + 1) => *run = Run { a: i, b: j, len: run.len + 1 },
-                _ => runs.push(Run { a: i, b: j, len: 1 }),
+                Some(run) if (run.a, run.b) == (i + 1, j + 1) => *run = MatchRange { a: i, b: j, len: run.len + 1 },
+                _ => runs.push(MatchRange { a: i, b: j, len: 1 }),
             }
         } else if lengths.at(i - 1, j) > lengths.at(i, j - 1) {
             i -= 1;
@@ -121,7 +121,7 @@ fn lcs(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if table_bytes >= CHECKED_BYTES_MIN && !os::limits::has_memory_for(table_bytes as u64) {
         return Err(ReplyError::fixed("ERR Insufficient memory, failed allocating transient memory for LCS"));
     }
-    let lengths = Lengths::of(a, b);
+    let lengths = LcsTable::of(a, b);
     let len = lengths.at(a.len(), b.len());
     if options.len {
         cx.reply.integer(i64::from(len));
@@ -135,8 +135,8 @@ fn lcs(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn reply_matches(reply: &mut Reply<'_>, runs: &[Run], len: u32, options: &Options) {
-    let long_enough = |run: &&Run| run.len as i64 >= options.min_match_len;
+fn reply_matches(reply: &mut Reply<'_>, runs: &[MatchRange], len: u32, options: &Options) {
+    let long_enough = |run: &&MatchRange| run.len as i64 >= options.min_match_len;
     reply.map(2);
     reply.text("matches");
     reply.array(runs.iter().filter(long_enough).count());

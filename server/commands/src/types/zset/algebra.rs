@@ -3,7 +3,7 @@
 use crate::common::portable::{is_unusual_number, log_contents};
 use crate::common::prelude::*;
 use crate::common::{at_least, element, score, store_result};
-use crate::types::source::{Source, subtract};
+use crate::types::source::{SetOperand, subtract};
 use foldhash::{HashMap, HashMapExt};
 use keyspace::listpack::Element;
 use keyspace::types::number::parse_double;
@@ -51,7 +51,7 @@ fn nan_to_zero(value: f64) -> f64 {
 }
 
 /// The parsed arguments of ZUNION, ZINTER, ZDIFF or one of their variants.
-struct Query<'a> {
+struct CombineArgs<'a> {
     operation: Operation,
     names: Vec<&'a [u8]>,
     weights: Vec<f64>,
@@ -72,7 +72,7 @@ enum ResultMode {
     Count,
 }
 
-impl<'a> Query<'a> {
+impl<'a> CombineArgs<'a> {
     /// Parses the arguments after the destination key. Checks the types of the keys before it reads the
     /// options.
     fn parse(
@@ -80,7 +80,7 @@ impl<'a> Query<'a> {
         args: &mut Args<'a>,
         operation: Operation,
         purpose: ResultMode,
-    ) -> Result<Query<'a>, ReplyError> {
+    ) -> Result<CombineArgs<'a>, ReplyError> {
         let numkeys = args.i64()?;
         if numkeys < 1 {
             let text = format!("ERR at least 1 input key is needed for '{}' command", cx.name());
@@ -92,7 +92,7 @@ impl<'a> Query<'a> {
         let names = (0..numkeys).map(|_| args.key()).collect::<Result<Vec<_>, _>>()?;
         look_up(&mut cx.keys, &names)?;
         let weights = vec![1.0; names.len()];
-        let mut query = Query {
+        let mut query = CombineArgs {
             operation,
             names,
             weights,
@@ -138,7 +138,7 @@ impl<'a> Query<'a> {
     }
 
     /// Returns the result, ordered by score and member.
-    fn run<'k>(&self, sources: &[Option<Source<'k>>]) -> Vec<(f64, Cow<'k, [u8]>)> {
+    fn run<'k>(&self, sources: &[Option<SetOperand<'k>>]) -> Vec<(f64, Cow<'k, [u8]>)> {
         let mut result = match self.operation {
             Operation::Unite => self.unite(sources),
             Operation::Subtract => {
@@ -162,7 +162,7 @@ impl<'a> Query<'a> {
 
     /// Returns the inputs that exist, with their weights, sorted by ascending size. The order affects the resulting
     /// scores, because floating-point addition is not associative.
-    fn weighted<'k>(&self, sources: &[Option<Source<'k>>]) -> Vec<(Source<'k>, f64)> {
+    fn weighted<'k>(&self, sources: &[Option<SetOperand<'k>>]) -> Vec<(SetOperand<'k>, f64)> {
         let mut weighted: Vec<_> = sources
             .iter()
             .zip(&self.weights)
@@ -172,7 +172,7 @@ impl<'a> Query<'a> {
         weighted
     }
 
-    fn unite<'k>(&self, sources: &[Option<Source<'k>>]) -> Vec<(f64, Cow<'k, [u8]>)> {
+    fn unite<'k>(&self, sources: &[Option<SetOperand<'k>>]) -> Vec<(f64, Cow<'k, [u8]>)> {
         let weighted = self.weighted(sources);
         let largest = weighted.last().map_or(0, |(source, _)| source.len());
         let mut scores: HashMap<Cow<'k, [u8]>, f64> = HashMap::with_capacity(largest);
@@ -191,7 +191,7 @@ impl<'a> Query<'a> {
 
     fn intersect<'k>(
         &self,
-        sources: &[Option<Source<'k>>],
+        sources: &[Option<SetOperand<'k>>],
         mut show: impl FnMut(Element<'k>, f64) -> ControlFlow<()>,
     ) {
         if sources.iter().any(Option::is_none) {
@@ -215,7 +215,7 @@ impl<'a> Query<'a> {
 fn look_up(keys: &mut Keys<'_>, names: &[&[u8]]) -> HandlerResult {
     for name in names {
         let Some(entry) = keys.get(name) else { continue };
-        if Source::of(&entry.value()).is_none() {
+        if SetOperand::of(&entry.value()).is_none() {
             return Err(ReplyError::WRONG_TYPE);
         }
         if entry.timed_fields().is_some() && !keys.rules().ignores_expiry {
@@ -235,12 +235,12 @@ fn values<'k>(keys: &'k Keys<'_>, names: &[&[u8]]) -> Vec<Option<ValueRef<'k>>> 
     names.iter().map(|name| keys.held(name).filter(visible).map(Entry::value)).collect()
 }
 
-fn sources<'k>(values: &'k [Option<ValueRef<'_>>]) -> Vec<Option<Source<'k>>> {
-    values.iter().map(|value| value.as_ref().and_then(Source::of)).collect()
+fn sources<'k>(values: &'k [Option<ValueRef<'_>>]) -> Vec<Option<SetOperand<'k>>> {
+    values.iter().map(|value| value.as_ref().and_then(SetOperand::of)).collect()
 }
 
 fn reply_result(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> HandlerResult {
-    let query = Query::parse(cx, args, operation, ResultMode::Reply)?;
+    let query = CombineArgs::parse(cx, args, operation, ResultMode::Reply)?;
     let (keys, reply) = (&cx.keys, &mut cx.reply);
     let values = values(keys, &query.names);
     let result = query.run(&sources(&values));
@@ -272,7 +272,7 @@ fn zdiff(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str) -> HandlerResult {
     let to = args.key()?;
-    let query = Query::parse(cx, args, operation, ResultMode::Store)?;
+    let query = CombineArgs::parse(cx, args, operation, ResultMode::Store)?;
     let limits = &cx.settings.limits;
     let values = values(&cx.keys, &query.names);
     let result = query.run(&sources(&values));
@@ -301,7 +301,7 @@ fn zdiffstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn zintercard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let query = Query::parse(cx, args, Operation::Intersect, ResultMode::Count)?;
+    let query = CombineArgs::parse(cx, args, Operation::Intersect, ResultMode::Count)?;
     let mut count = 0;
     let values = values(&cx.keys, &query.names);
     query.intersect(&sources(&values), |_, _| {

@@ -15,15 +15,15 @@ use keyspace::types::zset::{AddOptions, AddOutcome, ZSetValue};
 
 /// The options of ZADD.
 #[derive(Default)]
-pub(crate) struct AddCommand {
+pub(crate) struct ZaddOptions {
     pub options: AddOptions,
     /// CH: count updated members in the reply, as well as new ones.
     pub changed: bool,
 }
 
-impl AddCommand {
-    fn parse(args: &mut Args<'_>) -> AddCommand {
-        let mut command = AddCommand::default();
+impl ZaddOptions {
+    fn parse(args: &mut Args<'_>) -> ZaddOptions {
+        let mut command = ZaddOptions::default();
         let o = &mut command.options;
         loop {
             if args.flag("NX") {
@@ -61,7 +61,7 @@ impl AddCommand {
 
 fn zadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let command = AddCommand::parse(args);
+    let command = ZaddOptions::parse(args);
     let argv = args.argv();
     let first = args.position();
     let pairs = args.pairs().filter(|pairs| pairs.len() > 0).ok_or(ReplyError::SYNTAX)?;
@@ -75,7 +75,7 @@ fn zincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let pairs = args.pairs().ok_or(ReplyError::SYNTAX)?;
     let options = AddOptions { incr: true, ..AddOptions::default() };
-    let command = AddCommand { options, changed: false };
+    let command = ZaddOptions { options, changed: false };
     with_decimal_numbers(cx, argv, |at| at == 2, |cx| add(cx, key, &command, scored(pairs)?))
 }
 
@@ -90,7 +90,7 @@ fn scored<'a>(
 pub(crate) fn add(
     cx: &mut Cx<'_>,
     key: &[u8],
-    command: &AddCommand,
+    command: &ZaddOptions,
     elements: Vec<(f64, &[u8])>,
 ) -> HandlerResult {
     let options = command.options;

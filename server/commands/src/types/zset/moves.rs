@@ -1,6 +1,6 @@
 //! ZMOVE, BZMOVE and ZMOVEMEMBER. They are propagated as ZREM and ZADD, which all replicas support.
 
-use super::pop::{End, end_to_pop};
+use super::pop::{PopEnd, end_to_pop};
 use super::range::NOT_SCORES;
 use crate::common::prelude::*;
 use crate::common::{count_to_pop, counted_members, deadline_ms, score};
@@ -17,8 +17,8 @@ fn first<'z>(count: usize, members: impl Iterator<Item = ScoredMember<'z>>) -> S
     members.take(count).map(|(member, score)| (member.to_vec(), score)).collect()
 }
 
-fn outermost(zset: &ZSetValue, end: End, count: usize) -> SelectedMembers {
-    if end == End::Min { first(count, zset.iter()) } else { first(count, zset.iter().rev()) }
+fn outermost(zset: &ZSetValue, end: PopEnd, count: usize) -> SelectedMembers {
+    if end == PopEnd::Min { first(count, zset.iter()) } else { first(count, zset.iter().rev()) }
 }
 
 /// Moves members to another sorted set, and replies with the moved members and their scores. `choose` selects the

@@ -14,22 +14,22 @@ use session::BlockedOn;
 
 /// The end of a sorted set from which members are popped.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum PopEnd {
     /// The members with the lowest scores.
     Min,
     /// The members with the highest scores.
     Max,
 }
 
-impl End {
+impl PopEnd {
     /// Returns the name of the keyspace event.
     fn event(self) -> &'static str {
-        if self == End::Min { "zpopmin" } else { "zpopmax" }
+        if self == PopEnd::Min { "zpopmin" } else { "zpopmax" }
     }
 
     /// Returns the command that replicas and the AOF receive for ZMPOP and the blocking commands.
     fn command(self) -> &'static [u8] {
-        if self == End::Min { b"ZPOPMIN" } else { b"ZPOPMAX" }
+        if self == PopEnd::Min { b"ZPOPMIN" } else { b"ZPOPMAX" }
     }
 }
 
@@ -37,7 +37,7 @@ impl End {
 /// written the array header. If `nested` is set, each member-score pair is wrapped in its own array.
 ///
 /// Requires: the sorted set has at least `count` members.
-fn pop_many(zset: &mut ZSetValue, end: End, count: usize, nested: bool, reply: &mut Reply<'_>) {
+fn pop_many(zset: &mut ZSetValue, end: PopEnd, count: usize, nested: bool, reply: &mut Reply<'_>) {
     let len = zset.len();
     let mut show = |(member, value)| {
         if nested {
@@ -47,18 +47,18 @@ fn pop_many(zset: &mut ZSetValue, end: End, count: usize, nested: bool, reply: &
         score(reply, value);
     };
     let ranks = match end {
-        End::Min => 0..count,
-        End::Max => len - count..len,
+        PopEnd::Min => 0..count,
+        PopEnd::Max => len - count..len,
     };
     match end {
-        End::Min => zset.range(ranks.clone()).for_each(&mut show),
-        End::Max => zset.range(ranks.clone()).rev().for_each(&mut show),
+        PopEnd::Min => zset.range(ranks.clone()).for_each(&mut show),
+        PopEnd::Max => zset.range(ranks.clone()).rev().for_each(&mut show),
     }
     zset.remove_ranks(ranks);
 }
 
 /// ZPOPMIN and ZPOPMAX.
-fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
+fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: PopEnd) -> HandlerResult {
     let key = args.key()?;
     if args.left() > 1 {
         return Err(ReplyError::SYNTAX);
@@ -81,19 +81,19 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
 }
 
 fn zpopmin(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    pop(cx, args, End::Min)
+    pop(cx, args, PopEnd::Min)
 }
 
 fn zpopmax(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    pop(cx, args, End::Max)
+    pop(cx, args, PopEnd::Max)
 }
 
 /// Reads the argument MIN or MAX.
-pub(super) fn end_to_pop(args: &mut Args<'_>) -> Result<End, ReplyError> {
+pub(super) fn end_to_pop(args: &mut Args<'_>) -> Result<PopEnd, ReplyError> {
     if args.flag("MIN") {
-        Ok(End::Min)
+        Ok(PopEnd::Min)
     } else if args.flag("MAX") {
-        Ok(End::Max)
+        Ok(PopEnd::Max)
     } else {
         Err(ReplyError::SYNTAX)
     }
@@ -128,7 +128,7 @@ fn zmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn pop_or_wait(
     cx: &mut Cx<'_>,
     keys: &[&[u8]],
-    end: End,
+    end: PopEnd,
     count: Option<usize>,
     deadline_ms: Option<i64>,
 ) -> HandlerResult {
@@ -166,7 +166,7 @@ fn pop_or_wait(
 }
 
 /// BZPOPMIN and BZPOPMAX.
-fn bzpop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
+fn bzpop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: PopEnd) -> HandlerResult {
     let mut keys: Vec<&[u8]> = args.rest().collect();
     let timeout = keys.pop().ok_or(ReplyError::SYNTAX)?;
     let deadline_ms = deadline_ms(timeout, cx.now_ms)?;
@@ -174,11 +174,11 @@ fn bzpop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
 }
 
 fn bzpopmin(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    bzpop(cx, args, End::Min)
+    bzpop(cx, args, PopEnd::Min)
 }
 
 fn bzpopmax(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    bzpop(cx, args, End::Max)
+    bzpop(cx, args, PopEnd::Max)
 }
 
 fn bzmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

@@ -3,7 +3,7 @@
 use super::Settings;
 use crate::extensions::{DEPTH_MAX, list_for};
 use crate::meter::{BYTES_PER_STEP, CHUNK_LEN};
-use crate::{Buffer, Error, Lua, Result, Str, Value, number};
+use crate::{MeteredVec, Error, Lua, Result, Str, Value, number};
 
 pub(super) fn decode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     if lua.arg_count() != 1 {
@@ -67,9 +67,9 @@ struct Decoder<'a> {
     /// The byte offset of the last token read.
     token_at: usize,
     /// A scratch buffer for unescaping strings.
-    unescaped: Buffer,
+    unescaped: MeteredVec,
     /// A stack holding the elements of all arrays that are still being parsed.
-    elements: Buffer<Value>,
+    elements: MeteredVec<Value>,
 }
 
 impl Decoder<'_> {

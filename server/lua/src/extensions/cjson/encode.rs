@@ -1,9 +1,9 @@
 //! `cjson.encode`.
 
-use super::{InvalidNumbers, Settings};
-use crate::extensions::{DEPTH_MAX, IntegerKeys};
+use super::{NonFinitePolicy, Settings};
+use crate::extensions::{DEPTH_MAX, IntegerKeySummary};
 use crate::meter::CHUNK_LEN;
-use crate::{Buffer, Error, Lua, Result, Str, Table, Value, View, number};
+use crate::{MeteredVec, Error, Lua, Result, Str, Table, Value, ValueView, number};
 
 pub(super) fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     if lua.arg_count() != 1 {
@@ -20,7 +20,7 @@ pub(super) fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
 struct Encoder<'a> {
     lua: &'a mut Lua,
     settings: &'a Settings,
-    out: Buffer,
+    out: MeteredVec,
 }
 
 impl Encoder<'_> {
@@ -32,12 +32,12 @@ impl Encoder<'_> {
     fn value(&mut self, value: Value, depth: usize) -> Result<()> {
         self.lua.charge(4)?;
         match value.view() {
-            View::Str(text) => self.string(text),
-            View::Number(n) => self.number(n),
-            View::Bool(true) => self.out.extend(b"true"),
-            View::Bool(false) => self.out.extend(b"false"),
-            View::Nil | View::Null => self.out.extend(b"null"),
-            View::Table(table) => self.table(table, depth + 1),
+            ValueView::Str(text) => self.string(text),
+            ValueView::Number(n) => self.number(n),
+            ValueView::Bool(true) => self.out.extend(b"true"),
+            ValueView::Bool(false) => self.out.extend(b"false"),
+            ValueView::Nil | ValueView::Null => self.out.extend(b"null"),
+            ValueView::Table(table) => self.table(table, depth + 1),
             _ => Err(self.refuse(value, "type not supported")),
         }
     }
@@ -57,8 +57,8 @@ impl Encoder<'_> {
     fn array_len(&mut self, table: Table) -> Result<usize> {
         // Encode the table as an object if its highest key exceeds `i32::MAX`. This matches lua-cjson, where that key
         // overflows an `int` and becomes negative.
-        let fits = |keys: &IntegerKeys| keys.max <= f64::from(i32::MAX);
-        let Some(IntegerKeys { max, count }) = IntegerKeys::of(self.lua, table)?.filter(fits) else {
+        let fits = |keys: &IntegerKeySummary| keys.max <= f64::from(i32::MAX);
+        let Some(IntegerKeySummary { max, count }) = IntegerKeySummary::of(self.lua, table)?.filter(fits) else {
             return Ok(0);
         };
         let ratio = self.settings.sparse_ratio.get();
@@ -89,8 +89,8 @@ impl Encoder<'_> {
                 self.out.push(b',')?;
             }
             match key.view() {
-                View::Str(text) => self.string(text)?,
-                View::Number(n) => {
+                ValueView::Str(text) => self.string(text)?,
+                ValueView::Number(n) => {
                     self.out.push(b'"')?;
                     self.number(n)?;
                     self.out.push(b'"')?;
@@ -106,8 +106,8 @@ impl Encoder<'_> {
     fn number(&mut self, n: f64) -> Result<()> {
         self.lua.charge(16)?;
         match self.settings.encode_invalid.get() {
-            InvalidNumbers::Refused if !n.is_finite() => Err(self.refuse(n.into(), "must not be NaN or Inf")),
-            InvalidNumbers::Null if !n.is_finite() => self.out.extend(b"null"),
+            NonFinitePolicy::Refused if !n.is_finite() => Err(self.refuse(n.into(), "must not be NaN or Inf")),
+            NonFinitePolicy::Null if !n.is_finite() => self.out.extend(b"null"),
             _ if n.is_nan() => self.out.extend(b"nan"),
             _ => self.out.extend(&number::general(n, self.settings.precision.get() as usize)),
         }
@@ -148,7 +148,7 @@ const ESCAPES: [u8; 256] = {
     escapes
 };
 
-fn append_escape(out: &mut Buffer, byte: u8) -> Result<()> {
+fn append_escape(out: &mut MeteredVec, byte: u8) -> Result<()> {
     let digit = |bits: u8| b"0123456789abcdef"[usize::from(bits)];
     match ESCAPES[usize::from(byte)] {
         b'u' => out.extend(&[b'\\', b'u', b'0', b'0', digit(byte >> 4), digit(byte & 15)]),

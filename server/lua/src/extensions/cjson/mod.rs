@@ -4,14 +4,14 @@ mod decode;
 mod encode;
 
 use super::{DEPTH_MAX, set_text};
-use crate::{Lua, Result, Table, Value, View};
+use crate::{Lua, Result, Table, Value, ValueView};
 use std::cell::Cell;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 /// How infinity and NaN are encoded.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum InvalidNumbers {
+enum NonFinitePolicy {
     Refused,
     Written,
     Null,
@@ -27,7 +27,7 @@ pub struct Settings {
     decode_max_depth: Cell<i32>,
     precision: Cell<i32>,
     keep_buffer: Cell<bool>,
-    encode_invalid: Cell<InvalidNumbers>,
+    encode_invalid: Cell<NonFinitePolicy>,
     decode_invalid: Cell<bool>,
 }
 
@@ -41,7 +41,7 @@ impl Default for Settings {
             decode_max_depth: Cell::new(DEPTH_MAX as i32),
             precision: Cell::new(14),
             keep_buffer: Cell::new(true),
-            encode_invalid: Cell::new(InvalidNumbers::Refused),
+            encode_invalid: Cell::new(NonFinitePolicy::Refused),
             decode_invalid: Cell::new(true),
         }
     }
@@ -110,8 +110,8 @@ fn set_integer(lua: &mut Lua, n: usize, setting: &Cell<i32>, range: RangeInclusi
 /// choice and `true` the second. Returns the setting's resulting value.
 fn set_choice<T: Copy>(lua: &mut Lua, setting: &Cell<T>, choices: &[(&str, T)]) -> Result<T> {
     match lua.arg(1).view() {
-        View::Nil => {}
-        View::Bool(is_on) => setting.set(choices[usize::from(is_on)].1),
+        ValueView::Nil => {}
+        ValueView::Bool(is_on) => setting.set(choices[usize::from(is_on)].1),
         _ => {
             const SHOWN_BYTES: usize = 1024;
             let word = lua.check_text(1)?;
@@ -149,7 +149,7 @@ fn encode_sparse_array(lua: &mut Lua, settings: &Settings) -> Result<usize> {
 }
 
 fn encode_invalid_numbers(lua: &mut Lua, settings: &Settings) -> Result<usize> {
-    use InvalidNumbers::{Null, Refused, Written};
+    use NonFinitePolicy::{Null, Refused, Written};
     check_at_most(lua, 1)?;
     match set_choice(lua, &settings.encode_invalid, &[("off", Refused), ("on", Written), ("null", Null)])? {
         Null => lua.return_bytes(b"null"),

@@ -4,11 +4,11 @@ use super::headroom::Headroom;
 use super::{CheckFailure, EXIT_FAILURE, EXIT_OK, load_data, prepare, view_of_aof};
 use crate::process::cli::{self, CliAction};
 use crate::process::config_file::ConfigPurpose;
-use command_table::Mode;
+use command_table::ProcessMode;
 use config::text_of;
 use os::{clock, say};
 use persistence::check::{check_aof_command, is_manifest_file};
-use persistence::storage::{Disk, OverlayStorage, Storage};
+use persistence::storage::{DiskStorage, OverlayStorage, Storage};
 use std::io;
 use std::path::Path;
 
@@ -76,14 +76,14 @@ fn load(path: &Path) -> Result<(), CheckFailure> {
         ("--maxclients", "1"),
     ]
     .map(|(name, value)| [name.to_owned(), value.to_owned()]);
-    let start = match cli::parse_for(ConfigPurpose::Check, directives.as_flattened(), Mode::Server) {
+    let start = match cli::parse_for(ConfigPurpose::Check, directives.as_flattened(), ProcessMode::Server) {
         Ok(CliAction::Serve(start)) => start,
         Ok(_) => unreachable!("the arguments are directives"),
         Err(error) => return Err(CheckFailure::Start(error.to_string())),
     };
     let server = prepare(*start)?.into_server()?;
     let view = if is_manifest && aof_name == name {
-        let view = OverlayStorage::of(Disk::new("."));
+        let view = OverlayStorage::of(DiskStorage::new("."));
         view.rename(&format!("{aof_dir}/{name}"), &format!("{aof_dir}/{name}.manifest"))?;
         view
     } else {

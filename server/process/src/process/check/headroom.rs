@@ -1,6 +1,6 @@
 //! Prevents a trial load (`check-config` or `check-aof`) from using memory that a running server needs.
 
-use config::container::{Container, Group, system_memory_bytes, usable_memory_bytes};
+use config::container::{ProcessCgroups, CgroupUsage, system_memory_bytes, usable_memory_bytes};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 use platform::kernel_file::{MEMORY_INFO, OWN_STATUS};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -52,7 +52,7 @@ fn headrooms() -> impl Iterator<Item = Headroom> {
     let machine = MEMORY_INFO
         .bytes("MemAvailable:")
         .map(|free_bytes| Headroom::shared("the machine", system_memory_bytes(), free_bytes));
-    let of_group = |Group { limit_bytes, occupied_bytes }| {
+    let of_group = |CgroupUsage { limit_bytes, occupied_bytes }| {
         Headroom::shared("the container", limit_bytes, limit_bytes.saturating_sub(occupied_bytes))
     };
     let of_ulimit = |(resource, label)| {
@@ -64,7 +64,7 @@ fn headrooms() -> impl Iterator<Item = Headroom> {
             reserve_bytes: 2 * RESERVE_BYTES_MIN,
         })
     };
-    let groups = Container::own().limited_groups().unwrap_or_default();
+    let groups = ProcessCgroups::own().limited_groups().unwrap_or_default();
     let ulimits = [(Resource::RLIMIT_AS, "VmSize:"), (Resource::RLIMIT_DATA, "VmData:")];
     machine
         .into_iter()

@@ -5,7 +5,7 @@ use crate::process::{failed, group_named};
 use config::{Settings, path_of};
 use os::{Listeners, check_writable};
 use persistence::aof::plan;
-use persistence::storage::{Disk, OverlayStorage, parent_dir};
+use persistence::storage::{DiskStorage, OverlayStorage, parent_dir};
 use std::io;
 use std::path::Path;
 
@@ -43,7 +43,7 @@ fn check_data_files(settings: &Settings) -> io::Result<()> {
         }
         replaceable(&dir.join(&settings.appendfilename))?;
         // Ignore errors here: a corrupt AOF is reported when the data is loaded.
-        let found = plan(&OverlayStorage::of(Disk::new(".")), &disk::aof_names(settings)).ok();
+        let found = plan(&OverlayStorage::of(DiskStorage::new(".")), &disk::aof_names(settings)).ok();
         let last = found.and_then(|found| found.manifest.incrs.last().map(|last| dir.join(&last.name)));
         last.map_or(Ok(()), |last| writable(&last))?;
     } else if !settings.save.is_empty()

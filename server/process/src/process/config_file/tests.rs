@@ -106,7 +106,7 @@ fn random_value(random: &mut fastrand::Rng) -> String {
 }
 
 /// Tries values for each parameter but `dir`, which must exist.
-fn set_randomly(values: &mut Values, random: &mut fastrand::Rng) {
+fn set_randomly(values: &mut ParamValues, random: &mut fastrand::Rng) {
     for row in (0..PARAMS.len()).filter(|&row| PARAMS[row].name != "dir") {
         match random.u8(..3) {
             0 => _ = (0..100).find(|_| values.set(row, &[random_value(random)]).is_ok()),
@@ -127,13 +127,13 @@ fn any_accepted_values_are_the_same_after_a_rewrite() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
         let [first, included, last] = [(); 3].map(|()| {
-            let mut values = Values::default();
+            let mut values = ParamValues::default();
             set_randomly(&mut values, &mut random);
             config::rewritten("", &values, &[])
         });
         write("included.conf", &included);
         let mut text = format!("{first}include {}\n{last}", dir.file("included.conf"));
-        let mut expected: Option<Values> = None;
+        let mut expected: Option<ParamValues> = None;
         for _ in 0..3 {
             write("redis.conf", &text);
             let mut loaded = ParsedConfig::default();

@@ -16,7 +16,7 @@ use nix::sys::signal::Signal;
 use operations::cluster::Cluster;
 use operations::job::{self, SlotAssignment};
 use operations::keys::KeyOptions;
-use operations::mover::SlotMover;
+use operations::slot_mover::SlotMover;
 use operations::{handover, replicas, steady};
 use std::slice;
 use survey::Error;

@@ -5,7 +5,7 @@
 //! when it runs again. Sentinels hold no data, so they stay on real time.
 
 use super::status::{State, running};
-use config::test_clock::{OFFSET_MAX_MS, Report, Request};
+use config::test_clock::{OFFSET_MAX_MS, ClockShiftReport, ClockShiftRequest};
 use local::dir::{NodeDir, Role};
 use local::process;
 use local::up::LocalDeployment;
@@ -17,10 +17,10 @@ use survey::clock::{unix_ms, wait_for};
 
 /// The test clock, stored as the last request sent to the servers.
 #[derive(Default)]
-pub(super) struct Clock(Request);
+pub(super) struct Clock(ClockShiftRequest);
 
 /// The reports of the running servers, by port.
-type Reports = BTreeMap<u16, Report>;
+type ClockReportsByPort = BTreeMap<u16, ClockShiftReport>;
 
 impl Clock {
     /// Advances the clock by `ms`, and waits until the running servers have removed all expired keys.
@@ -86,24 +86,24 @@ impl Clock {
         &mut self,
         local: &LocalDeployment<'_>,
         is_selected: impl Fn(&NodeDir) -> bool,
-    ) -> Result<Reports, Error> {
+    ) -> Result<ClockReportsByPort, Error> {
         self.0.serial += 1;
         let nodes: Vec<_> = servers(local).filter(|node| is_selected(node)).collect();
         for node in &nodes {
             self.0
                 .write(&node.path)
-                .map_err(|error| Error::file("write", Request::path(&node.path), error))?;
+                .map_err(|error| Error::file("write", ClockShiftRequest::path(&node.path), error))?;
         }
         for node in &nodes {
             // Ignore errors: a stopped node cannot be signaled, but it reads the file at startup.
             let _ = process::signal(node, Signal::SIGUSR2);
         }
-        let mut reports = Reports::new();
+        let mut reports = ClockReportsByPort::new();
         for node in nodes {
             let condition = format!("{} to finish its command or script and set its clock", node.address());
             wait_for(&condition, TIMEOUT_MS, local.interrupt, || {
-                let report = Report::read(&node.path)
-                    .map_err(|error| Error::file("read", Report::path(&node.path), error))?;
+                let report = ClockShiftReport::read(&node.path)
+                    .map_err(|error| Error::file("read", ClockShiftReport::path(&node.path), error))?;
                 if report.serial == self.0.serial {
                     reports.insert(node.port, report);
                     return Ok(Some(()));
@@ -117,7 +117,7 @@ impl Clock {
 
 /// Fails unless every server has a test clock, because SIGUSR2 can kill a server without one.
 fn require_test_clocks(local: &LocalDeployment<'_>) -> Result<(), Error> {
-    match servers(local).find(|node| !Report::path(&node.path).exists()) {
+    match servers(local).find(|node| !ClockShiftReport::path(&node.path).exists()) {
         Some(node) => Err(Error::refused(&node.address(), "does not support advancing time")),
         None => Ok(()),
     }
@@ -128,8 +128,8 @@ fn servers<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeD
 }
 
 /// Returns the ports of the servers that may still have expired keys.
-fn unfinished(reports: &Reports) -> Vec<u16> {
-    let lags = |report: &Report| {
+fn unfinished(reports: &ClockReportsByPort) -> Vec<u16> {
+    let lags = |report: &ClockShiftReport| {
         reports.get(&report.master_port).is_some_and(|master| report.repl_offset < master.repl_offset)
     };
     reports.iter().filter(|(_, report)| report.is_held || lags(report)).map(|(&port, _)| port).collect()

@@ -9,11 +9,11 @@ mod status;
 mod test_clients;
 
 use super::temporary::TempDeployment;
-use crate::args::control::Control;
+use crate::args::control::ControlArgs;
 use baseline::Baseline;
 use clock::Clock;
 use common::print_line;
-use local::blueprint::DeploymentTemplate;
+use local::template::DeploymentTemplate;
 use local::dir::{NodeDir, Role};
 use local::options::StartCommand;
 use local::{conf, process};
@@ -78,7 +78,7 @@ impl SlotOrKey {
     }
 }
 
-pub(super) fn run(args: &Control, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &ControlArgs, interrupt: &Interrupt) -> Result<(), Error> {
     end_with_parent();
     let mut options = args.nodes.options(StartCommand::Control);
     let initial = InitialState { data: std::mem::take(&mut options.data), time_ms: args.start_time_ms };

@@ -4,7 +4,7 @@ pub(super) mod read;
 pub(super) mod syntax;
 mod write;
 
-pub(super) use syntax::Parser;
+pub(super) use syntax::ParseFn;
 pub(super) use write::{ValkeyBehavior, compare, write};
 
 use crate::common::prelude::*;

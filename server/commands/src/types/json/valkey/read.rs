@@ -3,17 +3,17 @@
 use super::super::{ROOT, budget, get as in_redis, inspect, values};
 use super::{NO_KEY, SYNTAX, WRONG_TYPE, error, finish, integer};
 use crate::common::prelude::*;
-use json::valkey::{Error, Limits, Path};
-use json::{Array, Budget, Format, Number, Selection, Value, View};
+use json::valkey::{Error, LimitMode, Path};
+use json::{Array, Budget, Format, Number, SelectedValues, Value, View};
 use keyspace::types::json::JsonValue;
 use protocol::Reply;
 
 /// Returns all matches, or only the first for a legacy path.
-fn selection<'a>(root: &'a Value, path: &Path, budget: &mut Budget) -> Result<Selection<'a>, Error> {
+fn selection<'a>(root: &'a Value, path: &Path, budget: &mut Budget) -> Result<SelectedValues<'a>, Error> {
     let matches = path.select(root, budget)?;
     Ok(match matches.first() {
-        Some(&first) if path.is_legacy() => Selection::One(first),
-        _ => Selection::Array(matches),
+        Some(&first) if path.is_legacy() => SelectedValues::One(first),
+        _ => SelectedValues::Array(matches),
     })
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         [text] => select(text)?,
         _ => {
             let members = texts.iter().map(|&text| Ok((text, select(text)?)));
-            Selection::Object(members.collect::<Result<_, ReplyError>>()?)
+            SelectedValues::Object(members.collect::<Result<_, ReplyError>>()?)
         }
     };
     budget.spend_bytes(format.added_bytes(&selection)).map_err(super::super::error)?;
@@ -206,7 +206,7 @@ fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
     match value {
         _ if reply.overflow.is_some() => {}
         View::Number(Number::Float(_) | Number::UInt(_)) => {
-            values::text(reply, &Selection::One(value), &Format::default());
+            values::text(reply, &SelectedValues::One(value), &Format::default());
         }
         View::Array(array) => {
             reply.array(1 + array.len());
@@ -234,7 +234,7 @@ pub(crate) fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(NO_KEY);
     }
     with_matches(cx, (key, path), false, |reply, matches, is_legacy| {
-        let wanted = Limits::OfClients.parse(wanted, 0)?;
+        let wanted = LimitMode::OfClients.parse(wanted, 0)?;
         let positions =
             matches.into_iter().map(|value| Some(position(value.as_array()?, wanted.view(), start, end)));
         numbers(reply, positions, is_legacy, Error::NotArray)

@@ -3,38 +3,38 @@
 use super::super::ROOT;
 use super::{SYNTAX, arity, error, finish, integer};
 use crate::common::prelude::*;
-use json::valkey::{Error, Operation, Write};
+use json::valkey::{Error, Operation, WriteCommand};
 use json::{Number, SetMode, Value, View};
 
-pub(crate) enum Request<'a> {
-    One((&'a [u8], Write<'a>)),
+pub(crate) enum WriteRequest<'a> {
+    One((&'a [u8], WriteCommand<'a>)),
     /// JSON.MSET.
-    Several(Vec<(&'a [u8], Write<'a>)>),
+    Several(Vec<(&'a [u8], WriteCommand<'a>)>),
 }
 
-impl<'a> Request<'a> {
-    pub(super) fn writes(&self) -> impl Iterator<Item = (&'a [u8], &Write<'a>)> {
+impl<'a> WriteRequest<'a> {
+    pub(super) fn writes(&self) -> impl Iterator<Item = (&'a [u8], &WriteCommand<'a>)> {
         let all = match self {
-            Request::One(one) => std::slice::from_ref(one),
-            Request::Several(all) => all,
+            WriteRequest::One(one) => std::slice::from_ref(one),
+            WriteRequest::Several(all) => all,
         };
         all.iter().map(|(key, write)| (*key, write))
     }
 }
 
 /// The result of parsing a write. `Ok(None)` means that the command or one of its options exists only in Redis.
-type Parsed<'a> = Result<Option<Request<'a>>, ReplyError>;
-pub(crate) type Parser = for<'a> fn(&mut Args<'a>) -> Parsed<'a>;
+type ParseResult<'a> = Result<Option<WriteRequest<'a>>, ReplyError>;
+pub(crate) type ParseFn = for<'a> fn(&mut Args<'a>) -> ParseResult<'a>;
 
 /// Parses the key and the optional path, then calls `operation` to parse the remaining arguments.
 fn one<'a>(
     args: &mut Args<'a>,
     operation: impl FnOnce(&mut Args<'a>) -> Result<Operation<'a>, ReplyError>,
-) -> Parsed<'a> {
+) -> ParseResult<'a> {
     let key = args.key()?;
     let path = args.next_opt().unwrap_or(ROOT);
     let operation = operation(args)?;
-    finish(args).map(|()| Some(Request::One((key, Write { path, operation }))))
+    finish(args).map(|()| Some(WriteRequest::One((key, WriteCommand { path, operation }))))
 }
 
 fn number(args: &mut Args<'_>) -> Result<Number, ReplyError> {
@@ -44,11 +44,11 @@ fn number(args: &mut Args<'_>) -> Result<Number, ReplyError> {
     }
 }
 
-pub(crate) fn only_in_redis<'a>(_: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn only_in_redis<'a>(_: &mut Args<'a>) -> ParseResult<'a> {
     Ok(None)
 }
 
-pub(crate) fn set<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn set<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     let is_of_redis =
         |word: &[u8]| word.eq_ignore_ascii_case(b"FPHA") || word.eq_ignore_ascii_case(b"FORMAT");
     if args.argv().iter().skip(4).any(is_of_redis) {
@@ -66,65 +66,65 @@ pub(crate) fn set<'a>(args: &mut Args<'a>) -> Parsed<'a> {
     })
 }
 
-pub(crate) fn mset<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn mset<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     if !args.left().is_multiple_of(3) {
         return Err(arity(args));
     }
     let mut writes = Vec::with_capacity(args.left() / 3);
     while !args.is_empty() {
         let (key, path, text) = (args.key()?, args.bytes()?, args.bytes()?);
-        writes.push((key, Write { path, operation: Operation::Set(text, SetMode::Always) }));
+        writes.push((key, WriteCommand { path, operation: Operation::Set(text, SetMode::Always) }));
     }
-    Ok(Some(Request::Several(writes)))
+    Ok(Some(WriteRequest::Several(writes)))
 }
 
-pub(crate) fn del<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn del<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     one(args, |_| Ok(Operation::Delete))
 }
 
-pub(crate) fn clear<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn clear<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     one(args, |_| Ok(Operation::Clear))
 }
 
-pub(crate) fn toggle<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn toggle<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     one(args, |_| Ok(Operation::Toggle))
 }
 
-pub(crate) fn numincrby<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn numincrby<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     one(args, |args| number(args).map(Operation::Add))
 }
 
-pub(crate) fn nummultby<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn nummultby<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     one(args, |args| number(args).map(Operation::Multiply))
 }
 
-pub(crate) fn strappend<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn strappend<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     if args.left() > 2 {
         return one(args, |args| args.bytes().map(Operation::AppendText));
     }
     let key = args.key()?;
     let operation = Operation::AppendText(args.bytes()?);
-    Ok(Some(Request::One((key, Write { path: ROOT, operation }))))
+    Ok(Some(WriteRequest::One((key, WriteCommand { path: ROOT, operation }))))
 }
 
-pub(crate) fn arrappend<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn arrappend<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     if args.left() < 3 {
         return Err(arity(args));
     }
     one(args, |args| Ok(Operation::Insert(None, args.rest().collect())))
 }
 
-pub(crate) fn arrinsert<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn arrinsert<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     one(args, |args| Ok(Operation::Insert(Some(integer(args.bytes()?)?), args.rest().collect())))
 }
 
-pub(crate) fn arrpop<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn arrpop<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     if args.left() > 2 && args.argv().get(2).eq_ignore_ascii_case(b"FORMAT") {
         return Ok(None);
     }
     one(args, |args| args.next_opt().map_or(Ok(-1), integer).map(Operation::Pop))
 }
 
-pub(crate) fn arrtrim<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+pub(crate) fn arrtrim<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     one(args, |args| Ok(Operation::Trim(integer(args.bytes()?)?, integer(args.bytes()?)?)))
 }

@@ -2,15 +2,15 @@
 //! [effects](ReplicatedCommand).
 
 use super::super::{budget, document_mut, rules, set, values};
-use super::syntax::{Parser, Request};
+use super::syntax::{ParseFn, WriteRequest};
 use super::{NO_KEY, SYNTAX, WRONG_TYPE, error};
 use crate::common::prelude::*;
-use crate::common::room::MemoryCheck;
+use crate::common::memory_check::MemoryCheck;
 use foldhash::HashMap;
 use json::valkey::{
-    Edits, Error, Limits, Operation, Path, RedisCompatibility, ReplicatedCommand, Write, WritePlan,
+    Edits, Error, LimitMode, Operation, Path, RedisCompatibility, ReplicatedCommand, WriteCommand, WritePlan,
 };
-use json::{Budget, Format, MAX_DEPTH, Selection, SetMode, Value, View};
+use json::{Budget, Format, MAX_DEPTH, SelectedValues, SetMode, Value, View};
 use keyspace::types::json::JsonValue;
 use keyspace::types::number::general_text;
 use protocol::json_rules::{JsonSemantics, SemanticsMark};
@@ -24,7 +24,7 @@ const PORTABLE: SemanticsMark = SemanticsMark { rules: JsonSemantics::Valkey, is
 const EVENTS: EventClasses = EventClasses::GENERIC.union(EventClasses::MODULE);
 
 /// What a write does to its key.
-enum Change {
+enum KeyChange {
     /// Sets the whole document, and removes its time to live.
     Replace(Value),
     Delete,
@@ -42,45 +42,45 @@ pub(crate) enum ValkeyBehavior {
 }
 
 /// Why a write cannot be planned.
-enum Failure {
+enum PlanFailure {
     Key(ReplyError),
     WritePlan(Error),
 }
 
-impl From<Failure> for ReplyError {
-    fn from(failure: Failure) -> ReplyError {
+impl From<PlanFailure> for ReplyError {
+    fn from(failure: PlanFailure) -> ReplyError {
         match failure {
-            Failure::Key(reply) => reply,
-            Failure::WritePlan(reason) => error(reason),
+            PlanFailure::Key(reply) => reply,
+            PlanFailure::WritePlan(reason) => error(reason),
         }
     }
 }
 
-fn limits(cx: &Cx<'_>) -> Limits {
-    if cx.session.must_obey() { Limits::OfReplay } else { Limits::OfClients }
+fn limits(cx: &Cx<'_>) -> LimitMode {
+    if cx.session.must_obey() { LimitMode::OfReplay } else { LimitMode::OfClients }
 }
 
 /// Plans a write. `root` is the document, if the key exists.
 fn plan(
-    write: &Write<'_>,
+    write: &WriteCommand<'_>,
     root: Option<&Value>,
-    limits: Limits,
+    limits: LimitMode,
     budget: &mut Budget,
-) -> Result<Change, Failure> {
+) -> Result<KeyChange, PlanFailure> {
     match (&write.operation, root, Path::is_root(write.path)) {
         (Operation::Set(_, SetMode::IfPresent), None, true)
         | (Operation::Set(_, SetMode::IfMissing), Some(_), true)
-        | (Operation::Delete, None, _) => Ok(Change::Nothing),
+        | (Operation::Delete, None, _) => Ok(KeyChange::Nothing),
         (Operation::Set(text, _), _, true) => {
-            limits.parse(text, 0).map(Change::Replace).map_err(Failure::WritePlan)
+            limits.parse(text, 0).map(KeyChange::Replace).map_err(PlanFailure::WritePlan)
         }
-        (Operation::Delete, _, true) => Ok(Change::Delete),
-        (Operation::Set(..), None, _) => Err(Failure::Key(NOT_AT_ROOT)),
-        (_, None, _) => Err(Failure::Key(NO_KEY)),
+        (Operation::Delete, _, true) => Ok(KeyChange::Delete),
+        (Operation::Set(..), None, _) => Err(PlanFailure::Key(NOT_AT_ROOT)),
+        (_, None, _) => Err(PlanFailure::Key(NO_KEY)),
         (operation, Some(root), _) => match write.plan(root, limits, budget) {
-            Ok(plan) if plan.is_prevented => Ok(Change::Nothing),
-            Err(Error::InvalidPath) if matches!(operation, Operation::Delete) => Ok(Change::Nothing),
-            planned => planned.map(Change::Within).map_err(Failure::WritePlan),
+            Ok(plan) if plan.is_prevented => Ok(KeyChange::Nothing),
+            Err(Error::InvalidPath) if matches!(operation, Operation::Delete) => Ok(KeyChange::Nothing),
+            planned => planned.map(KeyChange::Within).map_err(PlanFailure::WritePlan),
         },
     }
 }
@@ -88,17 +88,17 @@ fn plan(
 /// Plans each of a command's writes against the current documents.
 fn plan_all<'k>(
     cx: &mut Cx<'_>,
-    request: &Request<'k>,
+    request: &WriteRequest<'k>,
     budget: &mut budget::MultiKeyBudget<'k>,
-) -> Result<Vec<Change>, Failure> {
+) -> Result<Vec<KeyChange>, PlanFailure> {
     let limits = limits(cx);
-    let is_mset = matches!(request, Request::Several(_));
+    let is_mset = matches!(request, WriteRequest::Several(_));
     let planned = request.writes().map(|(key, write)| {
-        let document = cx.keys.find_typed::<JsonValue>(key).map_err(|_| Failure::Key(WRONG_TYPE))?;
+        let document = cx.keys.find_typed::<JsonValue>(key).map_err(|_| PlanFailure::Key(WRONG_TYPE))?;
         match document.as_deref().map(JsonValue::root) {
             Some(root) => plan(write, Some(root), limits, budget.with(key, root)),
             None if is_mset && !Path::is_root(write.path) => {
-                Err(Failure::Key(SYNTAX.with_kind(ErrorKind::State)))
+                Err(PlanFailure::Key(SYNTAX.with_kind(ErrorKind::State)))
             }
             None => plan(write, None, limits, &mut budget.budget),
         }
@@ -109,33 +109,33 @@ fn plan_all<'k>(
 /// Returns whether Redis would produce the same documents.
 ///
 /// Requires: `changes` come from [`plan_all`], and have not been applied.
-fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> RedisCompatibility {
+fn agreement<'k>(cx: &Cx<'_>, request: &WriteRequest<'k>, changes: &[KeyChange]) -> RedisCompatibility {
     let mut budget = budget::MultiKeyBudget::new(cx);
     let mut worst = RedisCompatibility::Full;
     for ((key, write), change) in request.writes().zip(changes) {
         let own = match (change, cx.keys.held_typed::<JsonValue>(key), &write.operation) {
-            (Change::Within(plan), Some(document), _) => {
+            (KeyChange::Within(plan), Some(document), _) => {
                 write.agreement(plan, document.root(), budget.with(key, document.root()))
             }
-            (Change::Replace(new), _, Operation::Set(text, _)) => {
+            (KeyChange::Replace(new), _, Operation::Set(text, _)) => {
                 let has_expiry = cx.keys.held(key).and_then(Entry::expire_at_ms).is_some();
                 let is_accepted = !text.contains(&0) && new.view().depth() <= MAX_DEPTH;
                 if is_accepted && !has_expiry { RedisCompatibility::Full } else { RedisCompatibility::None }
             }
-            (Change::Nothing, Some(_), _) if !Path::is_root(write.path) => RedisCompatibility::None,
+            (KeyChange::Nothing, Some(_), _) if !Path::is_root(write.path) => RedisCompatibility::None,
             _ => RedisCompatibility::Full,
         };
         worst = worst.min(own);
     }
-    let Request::Several(writes) = request else { return worst };
+    let WriteRequest::Several(writes) = request else { return worst };
     let mut by_key = HashMap::<_, Vec<_>>::default();
     writes
         .iter()
         .zip(changes)
         .for_each(|((key, write), change)| by_key.entry(key).or_default().push((write, change)));
-    let may_interfere = |all: &Vec<(&Write<'_>, &Change)>| {
+    let may_interfere = |all: &Vec<(&WriteCommand<'_>, &KeyChange)>| {
         let plans = all.iter().filter_map(|&(write, change)| match change {
-            Change::Within(plan) => Some((write, plan)),
+            KeyChange::Within(plan) => Some((write, plan)),
             _ => None,
         });
         let within = plans.clone().count();
@@ -145,12 +145,12 @@ fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Redi
 }
 
 /// Determines what Valkey would do with a command, without changing anything.
-pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: Parser) -> ValkeyBehavior {
+pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: ParseFn) -> ValkeyBehavior {
     let Ok(Some(request)) = parse(&mut Args::new(argv, 1)) else { return ValkeyBehavior::Refuses };
     match plan_all(cx, &request, &mut budget::MultiKeyBudget::new(cx)) {
-        Ok(changes) if matches!(changes[..], [Change::Nothing]) => ValkeyBehavior::Refuses,
+        Ok(changes) if matches!(changes[..], [KeyChange::Nothing]) => ValkeyBehavior::Refuses,
         Ok(changes) => ValkeyBehavior::Runs(agreement(cx, &request, &changes)),
-        Err(Failure::WritePlan(Error::TooComplex(_) | Error::Undefined)) => {
+        Err(PlanFailure::WritePlan(Error::TooComplex(_) | Error::Undefined)) => {
             ValkeyBehavior::Runs(RedisCompatibility::None)
         }
         Err(_) => ValkeyBehavior::Refuses,
@@ -162,7 +162,7 @@ pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: Parser) -> ValkeyB
 pub(crate) fn write(
     cx: &mut Cx<'_>,
     argv: Argv<'_>,
-    request: &Request<'_>,
+    request: &WriteRequest<'_>,
     must_compare: bool,
 ) -> Result<RedisCompatibility, ReplyError> {
     let mut budget = budget::MultiKeyBudget::new(cx);
@@ -171,10 +171,10 @@ pub(crate) fn write(
     let agreement = if must_compare { agreement(cx, request, &changes) } else { RedisCompatibility::None };
     let logs_effects = cx.keys.is_logged() && agreement != RedisCompatibility::Full;
     match request {
-        Request::One((key, write)) => {
+        WriteRequest::One((key, write)) => {
             write_one(cx, (key, &write.operation), changes.remove(0), &mut budget.budget, logs_effects)?;
         }
-        Request::Several(writes) => write_several(cx, writes, changes, &mut budget.budget, logs_effects)?,
+        WriteRequest::Several(writes) => write_several(cx, writes, changes, &mut budget.budget, logs_effects)?,
     }
     if cx.keys.is_logged() && !logs_effects && cx.keys.changes() > changes_before {
         rules::log_marked(cx, PORTABLE, argv);
@@ -247,34 +247,34 @@ fn store(cx: &mut Cx<'_>, key: &[u8], new: Value, loses_expiry: bool) -> Result<
 fn write_one(
     cx: &mut Cx<'_>,
     (key, operation): (&[u8], &Operation<'_>),
-    change: Change,
+    change: KeyChange,
     budget: &mut Budget,
     logs_effects: bool,
 ) -> HandlerResult {
     let mut has_lost_expiry = false;
     let is_delete = matches!(operation, Operation::Delete);
     let done = match change {
-        Change::Nothing if is_delete => {
+        KeyChange::Nothing if is_delete => {
             cx.reply.integer(0);
             None
         }
-        Change::Nothing => {
+        KeyChange::Nothing => {
             cx.reply.null();
             None
         }
-        Change::Replace(new) => {
+        KeyChange::Replace(new) => {
             has_lost_expiry = store(cx, key, new, true)?;
             cx.reply.ok();
             Some(AppliedWrite::Document)
         }
-        Change::Delete => {
+        KeyChange::Delete => {
             if let Some(entry) = cx.keys.remove(key) {
                 lazyfree::drop_entry(entry);
             }
             cx.reply.integer(1);
             Some(AppliedWrite::Document)
         }
-        Change::Within(mut plan) => {
+        KeyChange::Within(mut plan) => {
             let edits = std::mem::take(&mut plan.edits);
             let room = MemoryCheck::of(cx);
             let mut done = None;
@@ -298,7 +298,7 @@ fn write_one(
 }
 
 /// A working copy of a document that JSON.MSET is changing.
-struct Draft<'k> {
+struct DraftDocument<'k> {
     key: &'k [u8],
     root: Value,
     is_replaced: bool,
@@ -311,8 +311,8 @@ struct Draft<'k> {
 /// applied to copy-on-write clones, so an error leaves all documents unchanged.
 fn write_several(
     cx: &mut Cx<'_>,
-    writes: &[(&[u8], Write<'_>)],
-    changes: Vec<Change>,
+    writes: &[(&[u8], WriteCommand<'_>)],
+    changes: Vec<KeyChange>,
     budget: &mut Budget,
     logs_effects: bool,
 ) -> HandlerResult {
@@ -321,7 +321,7 @@ fn write_several(
     for ((key, write), change) in writes.iter().zip(changes) {
         let position = *positions.entry(key).or_insert_with(|| {
             let root = cx.keys.held_typed::<JsonValue>(key).map(|old| old.root().clone()).unwrap_or_default();
-            drafts.push(Draft {
+            drafts.push(DraftDocument {
                 key,
                 root,
                 is_replaced: false,
@@ -332,18 +332,18 @@ fn write_several(
         });
         let draft = &mut drafts[position];
         let change = match change {
-            Change::Within(_) if draft.writes > 0 => match write.plan(&draft.root, limits(cx), budget) {
+            KeyChange::Within(_) if draft.writes > 0 => match write.plan(&draft.root, limits(cx), budget) {
                 Err(failure @ (Error::TooComplex(_) | Error::DocumentTooDeep)) => return Err(error(failure)),
-                planned => planned.map_or(Change::Nothing, Change::Within),
+                planned => planned.map_or(KeyChange::Nothing, KeyChange::Within),
             },
             planned => planned,
         };
         let done = match change {
-            Change::Replace(new) => {
+            KeyChange::Replace(new) => {
                 (draft.root, draft.is_replaced) = (new, true);
                 AppliedWrite::Document
             }
-            Change::Within(plan) if !plan.edits.is_empty() => {
+            KeyChange::Within(plan) if !plan.edits.is_empty() => {
                 apply(plan.edits, &mut draft.root, (MemoryCheck::of(cx), budget), logs_effects)?
             }
             _ => continue,
@@ -351,7 +351,7 @@ fn write_several(
         draft.done = std::mem::replace(&mut draft.done, AppliedWrite::Document).and(done);
         draft.writes += 1;
     }
-    for Draft { key, root, is_replaced, writes, done } in drafts.into_iter().filter(|draft| draft.writes > 0)
+    for DraftDocument { key, root, is_replaced, writes, done } in drafts.into_iter().filter(|draft| draft.writes > 0)
     {
         let has_lost_expiry = store(cx, key, root, is_replaced)?;
         (0..writes).for_each(|_| cx.keys.changed(key, EVENTS, "json.mset"));
@@ -378,7 +378,7 @@ fn reply(reply: &mut Reply<'_>, operation: &Operation<'_>, plan: &WritePlan) {
     let one = |reply: &mut Reply<'_>, result: Option<&Value>| match result.map(Value::view) {
         None => reply.null(),
         Some(element) if matches!(operation, Operation::Pop(_)) => {
-            values::text(reply, &Selection::One(element), &Format::default());
+            values::text(reply, &SelectedValues::One(element), &Format::default());
         }
         Some(View::Bool(new)) if plan.is_legacy => reply.bulk(if new { b"true" } else { b"false" }),
         Some(View::Bool(new)) => reply.integer(new.into()),

@@ -5,7 +5,7 @@ pub(crate) mod search;
 
 use crate::common::portable::with_decimal_numbers;
 use crate::common::prelude::*;
-use crate::types::zset::{self, AddCommand};
+use crate::types::zset::{self, ZaddOptions};
 use keyspace::types::geo::Point;
 use keyspace::types::number::{LongDouble, parse_double};
 use keyspace::types::zset::ZSetValue;
@@ -56,7 +56,7 @@ fn reply_point(reply: &mut Reply<'_>, point: Point) {
 
 fn geoadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let mut command = AddCommand::default();
+    let mut command = ZaddOptions::default();
     loop {
         if args.flag("NX") {
             command.options.nx = true;

@@ -79,13 +79,13 @@ fn polygon(args: &mut Args<'_>) -> Result<Polygon, ReplyError> {
 
 /// The context that the parser needs to report the same errors as Redis or Valkey, in the same order.
 #[derive(Clone, Copy)]
-struct Context<'z> {
+struct ParseContext<'z> {
     /// The sorted set to search, or `None` if the key does not exist.
     zset: Option<&'z ZSetValue>,
     identity: Identity,
 }
 
-impl Context<'_> {
+impl ParseContext<'_> {
     /// Returns the location of a member; `None` if the key does not exist.
     fn location_of(self, member: &[u8]) -> Result<Option<Point>, ReplyError> {
         let Some(zset) = self.zset else { return Ok(None) };
@@ -100,7 +100,7 @@ impl Context<'_> {
 
 impl Query {
     /// Parses the arguments after the keys.
-    fn parse(args: &mut Args<'_>, form: CommandSyntax, context: Context<'_>) -> Result<Query, ReplyError> {
+    fn parse(args: &mut Args<'_>, form: CommandSyntax, context: ParseContext<'_>) -> Result<Query, ReplyError> {
         let mut query = Query::default();
         if let CommandSyntax::Radius { by_member, .. } = form {
             query.parse_circle(args, by_member, context)?;
@@ -113,7 +113,7 @@ impl Query {
     }
 
     /// Parses the fixed arguments of GEORADIUS and GEORADIUSBYMEMBER.
-    fn parse_circle(&mut self, args: &mut Args<'_>, by_member: bool, context: Context<'_>) -> HandlerResult {
+    fn parse_circle(&mut self, args: &mut Args<'_>, by_member: bool, context: ParseContext<'_>) -> HandlerResult {
         self.center = if by_member { context.location_of(args.bytes()?)? } else { Some(point(args)?) };
         // Skip the radius and unit: GEORADIUSBYMEMBER in Redis does not validate them if the key does not exist.
         if by_member && context.zset.is_none() {
@@ -129,7 +129,7 @@ impl Query {
         &mut self,
         args: &mut Args<'_>,
         form: CommandSyntax,
-        context: Context<'_>,
+        context: ParseContext<'_>,
     ) -> HandlerResult {
         let may_store = matches!(form, CommandSyntax::Radius { read_only: false, .. });
         // An option without all its arguments is a syntax error.
@@ -169,7 +169,7 @@ impl Query {
     }
 
     /// Parses a GEOSEARCH option that sets the center or the shape. BYPOLYGON sets both.
-    fn parse_area(&mut self, args: &mut Args<'_>, context: Context<'_>) -> HandlerResult {
+    fn parse_area(&mut self, args: &mut Args<'_>, context: ParseContext<'_>) -> HandlerResult {
         let is_circle = matches!(self.shape, Some(Shape::Circle { .. }));
         let is_rectangle = matches!(self.shape, Some(Shape::Rectangle { .. }));
         let left = args.left();
@@ -312,7 +312,7 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: CommandSyntax) -> HandlerR
     let limits = &cx.settings.limits;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;
-    let query = Query::parse(args, form, Context { zset: zset.as_deref(), identity })?;
+    let query = Query::parse(args, form, ParseContext { zset: zset.as_deref(), identity })?;
     let found = zset.as_ref().map_or(Vec::new(), |zset| query.run(zset));
     let Some(target) = target.or(query.store.map(|at| args.argv().get(at))) else {
         query.reply(reply, &found);

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::{Disk, Storage, StorageFile, dir_of};
+use super::{DiskStorage, Storage, StorageFile, dir_of};
 
 /// An in-memory overlay on a directory that a running server may be using. Changes never reach the disk.
 ///
@@ -15,13 +15,13 @@ use super::{Disk, Storage, StorageFile, dir_of};
 /// replaces it or removes it.
 #[derive(Clone)]
 pub struct OverlayStorage {
-    disk: Disk,
+    disk: DiskStorage,
     /// The files accessed or changed so far. `None` marks a file that does not exist.
-    files: Arc<Mutex<BTreeMap<String, Option<Contents>>>>,
+    files: Arc<Mutex<BTreeMap<String, Option<FileContents>>>>,
 }
 
 #[derive(Clone)]
-enum Contents {
+enum FileContents {
     OnDisk { file: Arc<File>, len: u64 },
     Written(OverlayFile),
 }
@@ -35,17 +35,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl OverlayStorage {
-    pub fn of(disk: Disk) -> OverlayStorage {
+    pub fn of(disk: DiskStorage) -> OverlayStorage {
         OverlayStorage { disk, files: Arc::default() }
     }
 
-    fn find(&self, name: &str) -> io::Result<Option<Contents>> {
+    fn find(&self, name: &str) -> io::Result<Option<FileContents>> {
         let mut files = lock(&self.files);
         if let Some(known) = files.get(name) {
             return Ok(known.clone());
         }
         let found = match File::open(self.disk.path(name)) {
-            Ok(file) => Some(Contents::OnDisk { len: file.metadata()?.len(), file: Arc::new(file) }),
+            Ok(file) => Some(FileContents::OnDisk { len: file.metadata()?.len(), file: Arc::new(file) }),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(io::Error::new(error.kind(), format!("Can't open {name}: {error}"))),
         };
@@ -53,11 +53,11 @@ impl OverlayStorage {
         Ok(found)
     }
 
-    fn get(&self, name: &str) -> io::Result<Contents> {
+    fn get(&self, name: &str) -> io::Result<FileContents> {
         self.find(name)?.ok_or_else(|| ErrorKind::NotFound.into())
     }
 
-    fn set(&self, name: &str, contents: Option<Contents>) {
+    fn set(&self, name: &str, contents: Option<FileContents>) {
         lock(&self.files).insert(name.to_owned(), contents);
     }
 }
@@ -80,42 +80,42 @@ impl Storage for OverlayStorage {
 
     fn create(&self, name: &str) -> io::Result<OverlayFile> {
         let file = OverlayFile::default();
-        self.set(name, Some(Contents::Written(file.clone())));
+        self.set(name, Some(FileContents::Written(file.clone())));
         Ok(file)
     }
 
     fn append(&self, name: &str) -> io::Result<OverlayFile> {
         match self.find(name)? {
             None => self.create(name),
-            Some(Contents::Written(file)) => Ok(file),
-            Some(Contents::OnDisk { .. }) => Err(ErrorKind::ReadOnlyFilesystem.into()),
+            Some(FileContents::Written(file)) => Ok(file),
+            Some(FileContents::OnDisk { .. }) => Err(ErrorKind::ReadOnlyFilesystem.into()),
         }
     }
 
     fn read(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
         Ok(match self.get(name)? {
-            Contents::OnDisk { file, len } => Box::new(ReaderAt { file, offset: 0 }.take(len)),
-            Contents::Written(file) => Box::new(io::Cursor::new(lock(&file.0).clone())),
+            FileContents::OnDisk { file, len } => Box::new(ReaderAt { file, offset: 0 }.take(len)),
+            FileContents::Written(file) => Box::new(io::Cursor::new(lock(&file.0).clone())),
         })
     }
 
     fn size(&self, name: &str) -> io::Result<Option<u64>> {
         Ok(self.find(name)?.map(|contents| match contents {
-            Contents::OnDisk { len, .. } => len,
-            Contents::Written(file) => lock(&file.0).len() as u64,
+            FileContents::OnDisk { len, .. } => len,
+            FileContents::Written(file) => lock(&file.0).len() as u64,
         }))
     }
 
     fn is_being_written(&self, name: &str) -> bool {
-        matches!(self.get(name), Ok(Contents::OnDisk { file, len }) if grows_beyond(&file, len))
+        matches!(self.get(name), Ok(FileContents::OnDisk { file, len }) if grows_beyond(&file, len))
     }
 
     fn truncate(&self, name: &str, size: u64) -> io::Result<()> {
         match self.get(name)? {
-            Contents::OnDisk { file, len } => {
-                self.set(name, Some(Contents::OnDisk { file, len: len.min(size) }))
+            FileContents::OnDisk { file, len } => {
+                self.set(name, Some(FileContents::OnDisk { file, len: len.min(size) }))
             }
-            Contents::Written(mut file) => file.truncate(size)?,
+            FileContents::Written(mut file) => file.truncate(size)?,
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn a_file_stays_as_it_was_found_and_the_folder_is_not_changed() {
         let dir = TempDir::new();
-        let (disk, view) = (Disk::new(&*dir), OverlayStorage::of(Disk::new(&*dir)));
+        let (disk, view) = (DiskStorage::new(&*dir), OverlayStorage::of(DiskStorage::new(&*dir)));
         let text = |mut file: Box<dyn Read + Send>| io::read_to_string(&mut file).unwrap();
         for name in ["grows", "goes", "stays"] {
             disk.create(name).unwrap().write_all(b"abc").unwrap();

@@ -5,7 +5,7 @@
 
 use crate::cluster::{Cluster, Member};
 use crate::load;
-use crate::mover::Move;
+use crate::slot_mover::SlotMove;
 use client::{Address, Info, attribute};
 use std::collections::BTreeMap;
 use survey::{Error, Interrupt, table};
@@ -176,19 +176,19 @@ fn shortage(
 /// Divides moves into rounds, each of which must end before the next one begins.
 pub fn in_rounds(
     cluster: &mut Cluster,
-    moves: &[Move],
+    moves: &[SlotMove],
     interrupt: &Interrupt,
-) -> Result<Vec<Vec<Move>>, Error> {
+) -> Result<Vec<Vec<SlotMove>>, Error> {
     let flows = Vec::from_iter(moves.iter().map(|step| (step.source, step.target, &step.slots[..])));
     let round_of =
         BTreeMap::from_iter(shortages(cluster, &flows, interrupt)?.values().flat_map(MemoryShortage::rounds));
     let round = |slot: &u16| round_of.get(slot).copied().unwrap_or(0);
-    let mut rounds: BTreeMap<u64, Vec<Move>> = BTreeMap::new();
+    let mut rounds: BTreeMap<u64, Vec<SlotMove>> = BTreeMap::new();
     for step in moves {
         let mut keys = step.keys.iter().copied();
         for slots in step.slots.chunk_by(|one, next| round(one) == round(next)) {
             let part =
-                Move { slots: slots.to_vec(), keys: keys.by_ref().take(slots.len()).collect(), ..*step };
+                SlotMove { slots: slots.to_vec(), keys: keys.by_ref().take(slots.len()).collect(), ..*step };
             rounds.entry(round(&slots[0])).or_default().push(part);
         }
     }

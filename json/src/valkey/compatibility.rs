@@ -2,7 +2,7 @@
 
 use super::edit::Edit;
 use super::syntax::{self, Step};
-use super::write::{self, Operation, Write, WritePlan};
+use super::write::{self, Operation, WriteCommand, WritePlan};
 use crate::path::{Budget, Location, Path, Target};
 use crate::value::{Operator, Value, View};
 
@@ -19,7 +19,7 @@ pub enum RedisCompatibility {
     Full,
 }
 
-impl Write<'_> {
+impl WriteCommand<'_> {
     /// Compares the results of this write in Redis and Valkey.
     ///
     /// Requires: `plan` was made from this write and `root`, and has not been applied.
@@ -96,7 +96,7 @@ impl Write<'_> {
 impl WritePlan {
     /// Returns whether the writes of one JSON.MSET to the same document could affect each other. Redis resolves all
     /// paths before the first write, whereas Valkey resolves each path after the preceding writes.
-    pub fn may_interfere<'a>(plans: impl Iterator<Item = (&'a Write<'a>, &'a WritePlan)>) -> bool {
+    pub fn may_interfere<'a>(plans: impl Iterator<Item = (&'a WriteCommand<'a>, &'a WritePlan)>) -> bool {
         let mut places = Vec::new();
         for (write, plan) in plans {
             if plan.edits.is_empty() || syntax::Path::parse(write.path).steps.iter().any(Step::branches) {

@@ -7,18 +7,18 @@ use std::ops::{Deref, DerefMut};
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// A callback that drains the buffer and writes its contents. It may pause briefly, and must accept an empty buffer.
-pub type TakePiece<'a> = dyn FnMut(&mut Vec<u8>) + 'a;
+pub type FlushCallback<'a> = dyn FnMut(&mut Vec<u8>) + 'a;
 
 /// An output buffer with an optional flush callback.
 pub struct StreamingBuffer<'b, 't> {
     bytes: &'b mut Vec<u8>,
-    take: Option<&'t mut TakePiece<'t>>,
+    take: Option<&'t mut FlushCallback<'t>>,
 }
 
 impl<'b, 't> StreamingBuffer<'b, 't> {
     /// Creates a buffer that passes each full piece to `take`. Any remainder is left in `bytes` for the caller to
     /// write.
-    pub fn new(bytes: &'b mut Vec<u8>, take: &'t mut TakePiece<'t>) -> Self {
+    pub fn new(bytes: &'b mut Vec<u8>, take: &'t mut FlushCallback<'t>) -> Self {
         StreamingBuffer { bytes, take: Some(take) }
     }
 

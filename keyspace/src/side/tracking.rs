@@ -15,7 +15,7 @@ pub struct TrackingClients {
 
 struct TrackedKey {
     key: ThinBytes,
-    clients: Clients,
+    clients: ClientIdSet,
 }
 
 impl Item for Box<TrackedKey> {
@@ -24,28 +24,28 @@ impl Item for Box<TrackedKey> {
     }
 }
 
-enum Clients {
+enum ClientIdSet {
     One(ClientId),
     #[expect(clippy::box_collection, reason = "most keys have one client")]
     Many(Box<Vec<ClientId>>),
 }
 
-impl Clients {
-    fn new(ids: Vec<ClientId>) -> Clients {
-        if let [only] = ids[..] { Clients::One(only) } else { Clients::Many(Box::new(ids)) }
+impl ClientIdSet {
+    fn new(ids: Vec<ClientId>) -> ClientIdSet {
+        if let [only] = ids[..] { ClientIdSet::One(only) } else { ClientIdSet::Many(Box::new(ids)) }
     }
 
     fn into_ids(self) -> Vec<ClientId> {
         match self {
-            Clients::One(id) => vec![id],
-            Clients::Many(ids) => *ids,
+            ClientIdSet::One(id) => vec![id],
+            ClientIdSet::Many(ids) => *ids,
         }
     }
 
     fn ids(&self) -> &[ClientId] {
         match self {
-            Clients::One(id) => std::slice::from_ref(id),
-            Clients::Many(ids) => ids,
+            ClientIdSet::One(id) => std::slice::from_ref(id),
+            ClientIdSet::Many(ids) => ids,
         }
     }
 }
@@ -71,7 +71,7 @@ impl TrackingClients {
     /// Adds a client to a key. Before the key's list is reallocated, `prune` may remove stale clients, so that
     /// short-lived clients cannot make the list grow without bound.
     pub fn add(&mut self, key: &[u8], client: ClientId, prune: impl FnOnce(&mut Vec<ClientId>)) {
-        let make = || Box::new(TrackedKey { key: key.into(), clients: Clients::One(client) });
+        let make = || Box::new(TrackedKey { key: key.into(), clients: ClientIdSet::One(client) });
         let (tracked, is_new) = self.by_key.find_or_insert_with(hash(key), key, make);
         if tracked.clients.ids().binary_search(&client).is_ok() {
             self.items += usize::from(is_new);
@@ -79,9 +79,9 @@ impl TrackingClients {
         }
         self.items += 1;
         let clients = match tracked.clients {
-            Clients::Many(ref mut clients) => clients,
-            Clients::One(other) => {
-                tracked.clients = Clients::new(vec![client.min(other), client.max(other)]);
+            ClientIdSet::Many(ref mut clients) => clients,
+            ClientIdSet::One(other) => {
+                tracked.clients = ClientIdSet::new(vec![client.min(other), client.max(other)]);
                 return;
             }
         };
@@ -126,7 +126,7 @@ impl TrackingClients {
             self.take(&key);
             if !wanted.is_empty() {
                 self.items += wanted.len();
-                self.by_key.insert(hash(&key), Box::new(TrackedKey { key, clients: Clients::new(wanted) }));
+                self.by_key.insert(hash(&key), Box::new(TrackedKey { key, clients: ClientIdSet::new(wanted) }));
             }
         }
         next

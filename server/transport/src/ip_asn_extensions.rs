@@ -6,94 +6,94 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use x509_parser::asn1_rs::{Any, Tag};
 
-type Range = RangeInclusive<u128>;
+type ResourceRange = RangeInclusive<u128>;
 
 /// A certificate's resources in one family, such as IPv4 addresses.
 #[derive(Debug)]
-enum Claim {
+enum ResourceClaim {
     /// The same resources as in the issuer's certificate.
     Inherited,
     /// Sorted ranges that neither overlap nor touch.
-    Ranges(Vec<Range>),
+    Ranges(Vec<ResourceRange>),
 }
 
 /// A parsed IP address or AS number extension.
 #[derive(Debug)]
-pub(crate) struct Resources {
+pub(crate) struct IpOrAsnExtension {
     /// The claims by family. `None` if the extension is not canonical, which is an error only if the leaf has this
     /// extension too.
-    claims: Option<BTreeMap<Vec<u8>, Claim>>,
+    claims: Option<BTreeMap<Vec<u8>, ResourceClaim>>,
     /// The families to check if this is the leaf certificate.
     families: Vec<Vec<u8>>,
 }
 
-impl Resources {
+impl IpOrAsnExtension {
     /// Parses the IP address extension.
     ///
     /// Requires: `value` conforms to `syntax::ADDRESS_BLOCKS`.
-    pub(crate) fn of_addresses(value: &Any<'_>) -> Resources {
+    pub(crate) fn of_addresses(value: &Any<'_>) -> IpOrAsnExtension {
         let claims = address_claims(value);
-        Resources { families: claims.iter().flat_map(BTreeMap::keys).cloned().collect(), claims }
+        IpOrAsnExtension { families: claims.iter().flat_map(BTreeMap::keys).cloned().collect(), claims }
     }
 
     /// Parses the AS number extension, treating each of its two fields as a family.
     ///
     /// Requires: `value` conforms to `syntax::AS_NUMBERS`.
-    pub(crate) fn of_numbers(value: &Any<'_>) -> Resources {
+    pub(crate) fn of_numbers(value: &Any<'_>) -> IpOrAsnExtension {
         let claim = |field: &Any<'_>| {
-            Some((vec![field.tag().0 as u8], Claim::of(elements(field.data)?.first()?, number_range)?))
+            Some((vec![field.tag().0 as u8], ResourceClaim::of(elements(field.data)?.first()?, number_range)?))
         };
         let claims = elements(value.data).and_then(|fields| fields.iter().map(claim).collect());
-        Resources { claims, families: vec![vec![0], vec![1]] }
+        IpOrAsnExtension { claims, families: vec![vec![0], vec![1]] }
     }
 
     /// Whether each certificate claims only resources that its issuer holds. The leaf is at index 0.
-    pub(crate) fn are_nested(chain: &[Option<&Resources>]) -> bool {
+    pub(crate) fn are_nested(chain: &[Option<&IpOrAsnExtension>]) -> bool {
         let Some(Some(peer)) = chain.first() else { return true };
         chain.iter().flatten().all(|resources| resources.claims.is_some())
             && peer.families.iter().all(|family| is_family_nested(chain, family))
     }
 }
 
-fn is_family_nested(chain: &[Option<&Resources>], family: &[u8]) -> bool {
-    let (mut below, mut is_inherited): (&[Range], _) = (&[], false);
+fn is_family_nested(chain: &[Option<&IpOrAsnExtension>], family: &[u8]) -> bool {
+    let (mut below, mut is_inherited): (&[ResourceRange], _) = (&[], false);
     for resources in chain {
         let claim = resources.and_then(|resources| resources.claims.as_ref()?.get(family));
         match claim {
-            Some(Claim::Ranges(ranges)) if below.iter().all(|range| contains(ranges, range)) => {
+            Some(ResourceClaim::Ranges(ranges)) if below.iter().all(|range| contains(ranges, range)) => {
                 below = ranges
             }
-            Some(Claim::Inherited) => {}
+            Some(ResourceClaim::Inherited) => {}
             None if below.is_empty() => {}
             _ => return false,
         }
-        is_inherited = matches!(claim, Some(Claim::Inherited));
+        is_inherited = matches!(claim, Some(ResourceClaim::Inherited));
     }
     // Reject an inherited claim in the root, which has no issuer to inherit from.
     !is_inherited
 }
 
-fn contains(ranges: &[Range], range: &Range) -> bool {
+fn contains(ranges: &[ResourceRange], range: &ResourceRange) -> bool {
     let candidate = ranges.get(ranges.partition_point(|other| other.end() < range.end()));
     candidate.is_some_and(|other| other.start() <= range.start())
 }
 
-impl Claim {
+impl ResourceClaim {
     /// Parses a claim. Returns `None` if `value` is not in canonical form.
-    fn of(value: &Any<'_>, range_of: impl Fn(&Any<'_>) -> Option<Range>) -> Option<Claim> {
+    fn of(value: &Any<'_>, range_of: impl Fn(&Any<'_>) -> Option<ResourceRange>) -> Option<ResourceClaim> {
         if value.tag() == Tag::Null {
-            return Some(Claim::Inherited);
+            return Some(ResourceClaim::Inherited);
         }
-        let ranges: Vec<Range> = elements(value.data)?.iter().map(range_of).collect::<Option<_>>()?;
+        let ranges: Vec<ResourceRange> = elements(value.data)?.iter().map(range_of).collect::<Option<_>>()?;
         let is_canonical = !ranges.is_empty()
-            && !ranges.iter().any(Range::is_empty)
+            && !ranges.iter().any(ResourceRange::is_empty)
             && ranges.is_sorted_by(|one, next| one.end().saturating_add(1) < *next.start());
-        is_canonical.then_some(Claim::Ranges(ranges))
+        is_canonical.then_some(ResourceClaim::Ranges(ranges))
     }
 }
 
-fn address_claims(value: &Any<'_>) -> Option<BTreeMap<Vec<u8>, Claim>> {
-    let mut claims = BTreeMap::<Vec<u8>, Claim>::new();
+fn address_claims(value: &Any<'_>) -> Option<BTreeMap<Vec<u8>, ResourceClaim>> {
+    let mut claims = BTreeMap::<Vec<u8>, ResourceClaim>::new();
     for block in elements(value.data)? {
         let [family, addresses] = &elements(block.data)?[..] else { return None };
         let address_bytes = match family.data {
@@ -106,13 +106,13 @@ fn address_claims(value: &Any<'_>) -> Option<BTreeMap<Vec<u8>, Claim>> {
             return None;
         }
         claims
-            .insert(family.data.to_vec(), Claim::of(addresses, |value| address_range(value, address_bytes))?);
+            .insert(family.data.to_vec(), ResourceClaim::of(addresses, |value| address_range(value, address_bytes))?);
     }
     Some(claims)
 }
 
 /// Parses a prefix, or a range that cannot be written as a prefix. Addresses are left-aligned in a `u128`.
-fn address_range(value: &Any<'_>, address_bytes: usize) -> Option<Range> {
+fn address_range(value: &Any<'_>, address_bytes: usize) -> Option<ResourceRange> {
     let prefix = |bits: &Any<'_>| {
         let (unused, bytes) = bits.data.split_first().filter(|(_, bytes)| bytes.len() <= address_bytes)?;
         let mut address = [0; 16];
@@ -133,7 +133,7 @@ fn address_range(value: &Any<'_>, address_bytes: usize) -> Option<Range> {
 }
 
 /// Parses a single AS number or a range of AS numbers.
-fn number_range(value: &Any<'_>) -> Option<Range> {
+fn number_range(value: &Any<'_>) -> Option<ResourceRange> {
     let number = |integer: &Any<'_>| integer.as_u128().ok();
     if value.tag() == Tag::Integer {
         return number(value).map(|number| number..=number);

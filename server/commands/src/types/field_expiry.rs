@@ -16,7 +16,7 @@ const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
 
 /// The command to propagate and the keyspace event to publish for one kind of change.
-pub(super) struct Action {
+pub(super) struct ChangeNames {
     pub command: &'static [u8],
     pub event: &'static str,
 }
@@ -26,9 +26,9 @@ pub(super) trait FieldExpiryCommands: ExpiringFields + TypeCommands {
     const FEATURE: &'static Feature;
     /// The keyword that precedes the field count: FIELDS or MEMBERS.
     const KEYWORD: &'static [u8];
-    const EXPIRE: Action;
-    const PERSIST: Action;
-    const REMOVE: Action;
+    const EXPIRE: ChangeNames;
+    const PERSIST: ChangeNames;
+    const REMOVE: ChangeNames;
 }
 
 /// The arguments of HEXPIRE, SEXPIRE and their variants, after the key.

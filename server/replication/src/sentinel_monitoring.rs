@@ -6,7 +6,7 @@ use config::{Config, Settings};
 use os::{clock, log};
 use parking_lot::Mutex;
 use protocol::link::CloseKind;
-use protocol::restart_wait::RestartWait;
+use protocol::restart_wait::RestartWaitReason;
 use sentinel::{Address, Hello, Notice, RestartRules, SentinelWatch, StartRole, WatchState};
 use session::{ClientMode, Conn, HoldOwner, Session, SessionFlags};
 use std::sync::Arc;
@@ -200,7 +200,7 @@ impl SentinelMonitoring<'_> {
     }
 
     /// Returns why writes are paused after a restart, or `None` if they are not.
-    pub fn restart_wait(&self) -> Option<RestartWait> {
+    pub fn restart_wait(&self) -> Option<RestartWaitReason> {
         self.watch.lock().restart_wait(clock::steady_ms())
     }
 
@@ -299,7 +299,7 @@ impl SentinelMonitoring<'_> {
         if !was_holding {
             held_since_ms.store(now_ms, Relaxed);
         }
-        let is_overdue = now_ms - held_since_ms.load(Relaxed) >= RestartWait::TIMEOUT_MS;
+        let is_overdue = now_ms - held_since_ms.load(Relaxed) >= RestartWaitReason::TIMEOUT_MS;
         holds.set_overdue(watch.restart_wait(now_ms).filter(|_| is_overdue));
         holds.set_writes_held(HoldOwner::Sentinels, is_holding);
         match (was_holding, is_holding) {

@@ -11,7 +11,7 @@
 //!   server's master role for [`VOTE_BINDS_MS`].
 
 use super::Shared;
-use super::copies::WaitReason;
+use super::newest_data::WaitReason;
 use super::event::{Action, Cx, LogLevel};
 use super::instance::{Master, Replica};
 use crate::address::Address;

@@ -10,7 +10,7 @@ use survey::{Error, Interrupt};
 pub const GOSSIP_TIMEOUT_MS: u64 = 30_000;
 
 /// A set of slots to migrate. `source` and `target` are indexes into `Cluster::members`.
-pub struct Move {
+pub struct SlotMove {
     pub source: usize,
     pub target: usize,
     /// In ascending order.
@@ -19,7 +19,7 @@ pub struct Move {
     pub keys: Vec<u64>,
 }
 
-impl Move {
+impl SlotMove {
     pub fn key_count(&self) -> u64 {
         self.keys.iter().copied().fold(0, u64::saturating_add)
     }

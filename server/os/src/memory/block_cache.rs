@@ -16,15 +16,15 @@ const MAX_BYTES: usize = 8 << 10;
 /// The maximum number of cached blocks per size class. A full cache holds 208 KB.
 const DEPTH: usize = 4;
 
-type Stacks = RefCell<[Stack; class_of(MAX_BYTES) + 1]>;
+type StacksBySizeClass = RefCell<[FreeBlockStack; class_of(MAX_BYTES) + 1]>;
 
 #[derive(Clone, Copy)]
-struct Stack {
+struct FreeBlockStack {
     len: usize,
     blocks: [NonNull<u8>; DEPTH],
 }
 
-impl Stack {
+impl FreeBlockStack {
     #[inline(always)]
     fn pop(&mut self) -> Option<NonNull<u8>> {
         let block = *self.blocks.get(self.len.wrapping_sub(1))?;
@@ -34,14 +34,14 @@ impl Stack {
 }
 
 thread_local! {
-    static OWN: Cell<Option<&'static Stacks>> = const { Cell::new(None) };
+    static OWN: Cell<Option<&'static StacksBySizeClass>> = const { Cell::new(None) };
     /// The cache that receives freed blocks: this thread's cache (`OWN`) during [`recycling`], and `None` otherwise.
-    static OPEN: Cell<Option<&'static Stacks>> = const { Cell::new(None) };
+    static OPEN: Cell<Option<&'static StacksBySizeClass>> = const { Cell::new(None) };
 }
 
 /// Enables the cache for the calling thread. The cache is leaked, so the thread should live as long as the process.
 pub fn keep_spare_blocks() {
-    let empty = |_| Stack { len: 0, blocks: [NonNull::dangling(); DEPTH] };
+    let empty = |_| FreeBlockStack { len: 0, blocks: [NonNull::dangling(); DEPTH] };
     OWN.set(Some(Box::leak(Box::new(RefCell::new(std::array::from_fn(empty))))));
 }
 
@@ -85,7 +85,7 @@ pub(super) unsafe fn keep(block: *mut u8, bytes: usize) -> Option<()> {
 
 /// Takes a cached block from any size class.
 pub(super) fn take_any() -> Option<NonNull<u8>> {
-    OWN.get()?.borrow_mut().iter_mut().find_map(Stack::pop)
+    OWN.get()?.borrow_mut().iter_mut().find_map(FreeBlockStack::pop)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use super::nodes::Node;
 use client::{Info, attribute};
 use common::progress::counted;
 use survey::setup::SetupCategory;
-use survey::{Error, InSync, InSyncStatus, Role};
+use survey::{Error, SyncReplicationInfo, InSyncStatus, Role};
 
 /// A view of a node's configuration with one directive overridden.
 struct ProposedConfig<'a> {
@@ -81,7 +81,7 @@ fn few_good_replicas(changed: &ProposedConfig<'_>, info: &Info) -> Option<String
 }
 
 fn few_members(changed: &ProposedConfig<'_>, info: &Info) -> Option<String> {
-    let in_sync = InSync::of(info);
+    let in_sync = SyncReplicationInfo::of(info);
     let needed = changed.number("min-sync-replicas");
     let members = match in_sync.status {
         InSyncStatus::Off => info.replicas().filter(|replica| replica.is_online).count(),

@@ -6,14 +6,14 @@ use keyspace::types::stream::NackMode;
 use protocol::number::parse_i64;
 
 /// The arguments after the group.
-struct Request {
+struct NackArgs {
     how: NackMode,
     force: bool,
     ids: Vec<StreamId>,
 }
 
-impl Request {
-    fn parse(args: &mut Args<'_>) -> Result<Request, ReplyError> {
+impl NackArgs {
+    fn parse(args: &mut Args<'_>) -> Result<NackArgs, ReplyError> {
         const NOT_POSITIVE: ReplyError = ReplyError::fixed("ERR numids must be a positive integer");
         const TOO_FEW: ReplyError = ReplyError::fixed("ERR number of IDs doesn't match numids");
         let modes = [("SILENT", NackMode::Silent), ("FAIL", NackMode::Fail), ("FATAL", NackMode::Fatal)];
@@ -39,7 +39,7 @@ impl Request {
             }
         }
         let ids = ids.ok_or(ReplyError::fixed("ERR syntax error, expected IDS keyword"))?;
-        Ok(Request { how, force, ids: ids.parse()? })
+        Ok(NackArgs { how, force, ids: ids.parse()? })
     }
 }
 
@@ -47,7 +47,7 @@ fn xnack(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, name) = (args.key()?, args.bytes()?);
     let stream = cx.keys.stream_mut(key)?.filter(|stream| stream.group(name).is_some());
     let stream = stream.ok_or_else(|| no_key_or_group(key, name))?;
-    let Request { how, force, ids } = Request::parse(args)?;
+    let NackArgs { how, force, ids } = NackArgs::parse(args)?;
     let released: Vec<_> =
         ids.into_iter().filter_map(|id| Some((id, stream.release(name, id, how, force)?))).collect();
     cx.reply.integer(released.len() as i64);

@@ -13,7 +13,7 @@ pub const UNBOUNDED: Flags = Flags::EXCLUSIVE
 
 /// An upper bound on the keys that a script can access.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub enum KeyReach {
+pub enum KeyAccessScope {
     /// Only the keys passed in KEYS.
     #[default]
     DeclaredKeys,
@@ -23,34 +23,34 @@ pub enum KeyReach {
     Everything,
 }
 
-impl KeyReach {
+impl KeyAccessScope {
     /// Whether a script running without exclusive access to the keyspace may call a command with these flags. This is a
     /// safety check, which fails only if the analysis was wrong.
     ///
     /// If `needs_more_slots` is set, the command would lock slots out of order. That could deadlock unless there is
     /// only one IO thread.
     pub fn allows_call(self, flags: Flags, needs_more_slots: bool, io_threads: usize) -> bool {
-        !flags.intersects(UNBOUNDED) && (!needs_more_slots || self >= KeyReach::NamedKeys && io_threads == 1)
+        !flags.intersects(UNBOUNDED) && (!needs_more_slots || self >= KeyAccessScope::NamedKeys && io_threads == 1)
     }
 
-    pub(crate) fn of_call(call: &CommandCall<'_>) -> KeyReach {
+    pub(crate) fn of_call(call: &CommandCall<'_>) -> KeyAccessScope {
         let of_name = |name| match name {
-            Argument::Text(name) => table().find(name).map(|command| KeyReach::of_command(command, call)),
-            _ => Some(KeyReach::Everything),
+            Argument::Text(name) => table().find(name).map(|command| KeyAccessScope::of_command(command, call)),
+            _ => Some(KeyAccessScope::Everything),
         };
         call.argument(0).filter_map(of_name).max().unwrap_or_default()
     }
 
-    fn of_command(command: &Command, call: &CommandCall<'_>) -> KeyReach {
+    fn of_command(command: &Command, call: &CommandCall<'_>) -> KeyAccessScope {
         let spec = command.spec;
         // Treat NOSCRIPT commands as unbounded too, because DEBUG can allow scripts to call them.
         if spec.flags.intersects(UNBOUNDED | Flags::NOSCRIPT) {
-            return KeyReach::Everything;
+            return KeyAccessScope::Everything;
         }
         let is_proven = spec.finder.is_none() && spec.keys.iter().all(|keys| are_declared(keys, call));
-        let own = if is_proven { KeyReach::DeclaredKeys } else { KeyReach::NamedKeys };
+        let own = if is_proven { KeyAccessScope::DeclaredKeys } else { KeyAccessScope::NamedKeys };
         let subcommands = command.subcommands.iter().filter(|sub| can_be(call, 1, sub.spec.name));
-        subcommands.map(|sub| KeyReach::of_command(sub, call)).fold(own, KeyReach::max)
+        subcommands.map(|sub| KeyAccessScope::of_command(sub, call)).fold(own, KeyAccessScope::max)
     }
 }
 
@@ -111,10 +111,10 @@ mod tests {
 
     #[test]
     fn a_call_beyond_the_proof_is_not_allowed() {
-        for reach in [KeyReach::DeclaredKeys, KeyReach::NamedKeys] {
+        for reach in [KeyAccessScope::DeclaredKeys, KeyAccessScope::NamedKeys] {
             assert!(reach.allows_call(Flags::WRITE, false, 2));
             assert!(!reach.allows_call(Flags::WRITE, true, 2));
-            assert_eq!(reach.allows_call(Flags::WRITE, true, 1), reach == KeyReach::NamedKeys);
+            assert_eq!(reach.allows_call(Flags::WRITE, true, 1), reach == KeyAccessScope::NamedKeys);
             assert!(UNBOUNDED.iter().all(|flag| !reach.allows_call(flag, false, 1)));
         }
     }

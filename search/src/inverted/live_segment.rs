@@ -1,6 +1,6 @@
 //! An immutable segment of the inverted index, paired with the set of its live (not removed) documents.
 
-use super::list::List;
+use super::list::PostingList;
 use super::segment::Segment;
 use crate::doc_set::DocSet;
 use crate::shared::CowArc;
@@ -28,15 +28,15 @@ impl LiveSegment {
 
     /// Returns the text and posting list of the term at index `number`.
     #[inline]
-    pub(super) fn entry(&self, number: usize) -> (&[u8], List<'_>) {
+    pub(super) fn entry(&self, number: usize) -> (&[u8], PostingList<'_>) {
         let (term, bytes) = self.segment.entry(number);
-        (term.text, List::new(bytes, (!self.is_whole()).then_some(&self.live)))
+        (term.text, PostingList::new(bytes, (!self.is_whole()).then_some(&self.live)))
     }
 
     pub(super) fn entries_from<'a>(
         &'a self,
         text: &[u8],
-    ) -> impl Iterator<Item = (&'a [u8], List<'a>)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a [u8], PostingList<'a>)> + use<'a> {
         (self.segment.rank(text)..self.segment.len()).map(|number| self.entry(number))
     }
 

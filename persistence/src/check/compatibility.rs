@@ -5,8 +5,8 @@ use std::io::{self, Write};
 
 use protocol::Module;
 
-use crate::index_catalog::{Catalog, Kind};
-use crate::rdb::{Backlens, Dialect, Feature, Fork, LoadedEntry, Unsupported, Value, library};
+use crate::index_catalog::{Catalog, RecordKind};
+use crate::rdb::{BacklenEncoding, Dialect, Feature, ServerFamily, LoadedEntry, Unsupported, Value, library};
 
 /// Maximum number of keys listed per unsupported type.
 const LISTED_KEYS: usize = 10;
@@ -108,7 +108,7 @@ impl Incompatibilities {
             let (name, key) = (module.name(), key.escape_ascii());
             writeln!(out, "[move] Any server without the module '{name}': no, keys such as '{key}' need it")?;
         }
-        for (name, _) in self.indexes.iter(Kind::Index) {
+        for (name, _) in self.indexes.iter(RecordKind::Index) {
             writeln!(
                 out,
                 "[move] Only Balas loads the search index '{}'. Others skip it",
@@ -118,12 +118,12 @@ impl Incompatibilities {
         Ok(())
     }
 
-    fn verdict(&self, server: Dialect, written_in: Dialect, backlens: Backlens) -> String {
-        if let Some(name) = self.valkey_library.as_ref().filter(|_| server.fork() != Some(Fork::Valkey)) {
+    fn verdict(&self, server: Dialect, written_in: Dialect, backlens: BacklenEncoding) -> String {
+        if let Some(name) = self.valkey_library.as_ref().filter(|_| server.fork() != Some(ServerFamily::Valkey)) {
             return format!("no, the function library '{}' uses the global 'server'", name.escape_ascii());
         }
         let filter = self.module_keys.iter().find(|(module, _)| *module == Module::Bloom);
-        if let Some((_, key)) = filter.filter(|_| server.fork() == Some(Fork::Valkey)) {
+        if let Some((_, key)) = filter.filter(|_| server.fork() == Some(ServerFamily::Valkey)) {
             return format!("no, the Bloom filter '{}' has the format of Redis", key.escape_ascii());
         }
         let fatal_stream = self.ambiguous_stream.as_ref().filter(|_| server.backlens() != backlens);

@@ -19,7 +19,7 @@ use threads::ExclusiveProof;
 struct PreSyncState {
     loaded: LoadedFiles,
     start: FileOrigin,
-    master: MasterData,
+    master: DatasetComparison,
     is_master_blank: bool,
     /// This node is in a cluster, or monitored by Sentinels.
     is_member: bool,
@@ -30,7 +30,7 @@ struct PreSyncState {
 
 /// How the master's dataset relates to this node's.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum MasterData {
+enum DatasetComparison {
     /// The datasets cannot be compared, because one side's *lineage* (its sequence of replication IDs) is unknown.
     Unknown,
     HasAllWrites,
@@ -50,7 +50,7 @@ enum PreserveReason {
 
 impl PreSyncState {
     fn reason_to_keep(self) -> Option<PreserveReason> {
-        let is_continued = self.master == MasterData::HasAllWrites;
+        let is_continued = self.master == DatasetComparison::HasAllWrites;
         if is_continued && self.loaded.have_new_writes {
             // Nothing to preserve: the master has the writes that this node made after loading its files, so it also
             // has the data in those files.
@@ -62,7 +62,7 @@ impl PreSyncState {
         } else if self.loaded.as_master {
             Some(if is_continued { PreserveReason::Superseded } else { PreserveReason::UniqueWrites })
         } else {
-            (self.is_member && self.has_keys_of_shard && self.master == MasterData::LacksWrites)
+            (self.is_member && self.has_keys_of_shard && self.master == DatasetComparison::LacksWrites)
                 .then_some(PreserveReason::UniqueWrites)
         }
     }
@@ -102,13 +102,13 @@ impl LinkAttempt<'_> {
             loaded: target.loaded,
             start: own.start,
             master: match own.compare(master) {
-                _ if !is_full_sync => MasterData::HasAllWrites,
-                _ if master.terms.is_empty() => MasterData::Unknown,
-                Relation::Equal | Relation::Behind if has_common_term => MasterData::HasAllWrites,
+                _ if !is_full_sync => DatasetComparison::HasAllWrites,
+                _ if master.terms.is_empty() => DatasetComparison::Unknown,
+                Relation::Equal | Relation::Behind if has_common_term => DatasetComparison::HasAllWrites,
                 // Without a replication ID in common, the comparison proves nothing: files that have no ID compare as
                 // behind every dataset, even an unrelated one.
-                Relation::Equal | Relation::Behind => MasterData::Unknown,
-                _ => MasterData::LacksWrites,
+                Relation::Equal | Relation::Behind => DatasetComparison::Unknown,
+                _ => DatasetComparison::LacksWrites,
             },
             is_master_blank: master.is_blank,
             is_member,
@@ -117,7 +117,7 @@ impl LinkAttempt<'_> {
         let Some(reason) = facts.reason_to_keep().filter(|_| !target.has_kept_files) else { return Ok(()) };
         let has_consent = target.consent == SyncConsent::Given;
         drop(target);
-        if facts.master != MasterData::HasAllWrites {
+        if facts.master != DatasetComparison::HasAllWrites {
             replication.disk.save_before_keeping();
         }
         let retention = if reason == PreserveReason::Superseded {
@@ -222,7 +222,7 @@ mod tests {
                 is_member: has("member"),
                 has_keys_of_shard: has("keys"),
             };
-            let masters = [MasterData::HasAllWrites, MasterData::LacksWrites, MasterData::Unknown];
+            let masters = [DatasetComparison::HasAllWrites, DatasetComparison::LacksWrites, DatasetComparison::Unknown];
             assert_eq!(masters.map(|master| before(master).reason_to_keep()), expected, "{facts}");
         }
     }

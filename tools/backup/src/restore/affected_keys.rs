@@ -1,7 +1,7 @@
 //! Counts the existing keys on the target that a restore will delete or overwrite, and measures their memory usage.
 //! This includes keys written by an earlier, interrupted run.
 
-use super::indexes::Indexes;
+use super::indexes::IndexRestorePlan;
 use super::target::{Master, Target};
 use super::{ExistingKeysPolicy, RestoreJob, compare};
 use client::Value;
@@ -32,7 +32,7 @@ impl AffectedKeys {
     pub(super) fn take(
         target: &mut Target,
         job: &RestoreJob,
-        indexes: &Indexes,
+        indexes: &IndexRestorePlan,
     ) -> Result<AffectedKeys, Error> {
         let mut census = AffectedKeys::new();
         if job.replaces_all() {
@@ -54,7 +54,7 @@ impl AffectedKeys {
         AffectedKeys { slots: vec![KeyTotals::default(); SLOT_COUNT], databases: BTreeMap::new() }
     }
 
-    fn of_scope(target: &mut Target, job: &RestoreJob, indexes: &Indexes) -> Result<AffectedKeys, Error> {
+    fn of_scope(target: &mut Target, job: &RestoreJob, indexes: &IndexRestorePlan) -> Result<AffectedKeys, Error> {
         let census = Mutex::new(AffectedKeys::new());
         let slots = job.scope.with_doubtful();
         in_parallel(&mut target.masters, |master| {
@@ -68,7 +68,7 @@ impl AffectedKeys {
     }
 
     /// Counts a key, given the reply to the command from [`size_command`].
-    fn add(&mut self, db: u64, key: &[u8], reply: &Value, indexes: &Indexes) {
+    fn add(&mut self, db: u64, key: &[u8], reply: &Value, indexes: &IndexRestorePlan) {
         let Some(bytes @ 1..) = reply.integer() else { return };
         let documents = if db == 0 { indexes.present_for(key) } else { 0 };
         let tally = &mut self.slots[Slot::of(key).index()];

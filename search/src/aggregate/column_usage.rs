@@ -1,6 +1,6 @@
 //! Determines where the pipeline first uses each column, so that columns can be loaded as late as possible.
 
-use super::stage::{Stage, StageEnd, Step};
+use super::stage::{Stage, TerminalStep, Step};
 use std::collections::BTreeSet;
 
 /// The point in the pipeline at which a column is first needed. The reply counts as an extra, final stage.
@@ -31,8 +31,8 @@ pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) 
             }
         }
         match &stage.end {
-            StageEnd::Select(selection) => selection.keys.iter().for_each(|key| note(&[key.column], now)),
-            StageEnd::Group(grouping) => {
+            TerminalStep::Select(selection) => selection.keys.iter().for_each(|key| note(&[key.column], now)),
+            TerminalStep::Group(grouping) => {
                 note(&grouping.keys, now);
                 grouping.reducers.iter().for_each(|reducer| note(reducer.columns(), now));
                 return needs;

@@ -209,7 +209,7 @@ fn a_sentinel_that_has_voted_does_not_confirm_the_master() {
     assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Master));
     bench.call(|machine, cx| machine.is_master_down_by_addr(cx, &address(MASTER), 1, Some("aaaa")));
     bench.verdicts.clear();
-    bench.pass(super::super::early::VOTE_BINDS_MS - 100);
+    bench.pass(super::super::fast_failover::VOTE_BINDS_MS - 100);
     assert!(
         !bench.verdicts.is_empty() && !bench.verdicts.contains(&RoleVerdict::Master),
         "{:?}",
