@@ -52,7 +52,8 @@ fn main() -> ExitCode {
         DispatchOutcome::Serve(start) => start,
         DispatchOutcome::Exit(code) => return code,
     };
-    // The dispatch thread has exited, so the process is single-threaded and `prepare` can safely fork.
+    // `prepare` may fork to daemonize. That is safe here: the dispatch thread has exited, so the process is
+    // single-threaded.
     match process::prepare(*start).and_then(|prepared| on_new_thread(|| process::run(prepared))) {
         Ok(code) => ExitCode::from(code as u8),
         Err(error) => {

@@ -23,7 +23,8 @@ pub struct InSyncSet {
     pub members: Vec<NodeId>,
 }
 
-/// A master's record that it voted for a candidate, which may therefore have been elected. A pledge never expires.
+/// A master's record that it voted for a candidate. The voter cannot tell whether the candidate won, so it must assume
+/// that the shard's master may have been replaced. A pledge never expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VotePledge {
     pub shard: ShardId,

@@ -40,7 +40,8 @@ pub struct NodesConf {
     /// The newest in-sync set (the nodes eligible for promotion) of each shard that replicates synchronously. Redis
     /// ignores this variable.
     pub in_sync_sets: Vec<InSyncSet>,
-    /// The past votes that still bind this node. Redis ignores this variable.
+    /// The votes that may have elected a new master. While such a vote is unresolved, this node stores no in-sync set
+    /// from the shard's old master. Redis ignores this variable.
     pub pledges: Vec<VotePledge>,
     /// The replicas that this master is removing from its in-sync set.
     pub leaving_members: Vec<NodeId>,

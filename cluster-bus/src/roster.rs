@@ -219,7 +219,8 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     /// Runs one review round, and returns the membership changes. If there are any, a new set must be stored.
     ///
     /// Requires: when `round` was sampled, client replies were already waiting for every replica in
-    /// [`ReplicaRoster::awaited`].
+    /// [`ReplicaRoster::awaited`]. This guarantees that a joining replica has every acknowledged write once it reaches
+    /// `round.log_end`.
     pub fn review(&mut self, round: ReviewContext, peers: &[ReplicaObservation<Id>]) -> Vec<(Id, RosterChange)> {
         let is_first = self.last.is_none();
         let last = self

@@ -126,7 +126,8 @@ impl Value {
         }
     }
 
-    /// Like [`Value::set`], but applies an RFC 7396 merge patch to the matched values.
+    /// Applies an RFC 7396 merge patch to the matched values, or adds `patch` as a new object member. Returns whether
+    /// anything was written. Locations where the patch would exceed the nesting limit are skipped.
     pub fn merge(&mut self, target: Target, patch: &Value, copies: CopyMode) -> bool {
         match target {
             Target::NewMember(location) => self.add(&location, patch),

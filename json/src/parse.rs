@@ -21,7 +21,8 @@ pub enum ParseError {
 
 impl ParseError {
     pub(crate) fn is_too_deep(&self) -> bool {
-        // Unless the builder is rounding floats, excessive depth is the only data error that it raises.
+        // `serde_json` classifies errors raised by `Builder` as data errors. Unless `Builder` is rounding floats, the
+        // only error that it raises is for excessive depth.
         matches!(self, ParseError::Syntax(error) if error.is_data())
     }
 }

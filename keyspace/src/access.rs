@@ -17,7 +17,8 @@ const LRU_MAX: u32 = (1 << 24) - 1;
 const IS_LFU: u32 = 1 << 24;
 const MINUTES_MAX: u32 = (1 << 16) - 1;
 /// How far in the future an access time may be and still count as now, rather than as a clock wraparound. An access
-/// time can be later than `now_ms` if another thread used the key or a snapshot is running.
+/// time can be later than `now_ms` if the key was used after the caller read the clock, for example by another thread
+/// during a long snapshot.
 const AHEAD_MINUTES: u32 = 4 * 60;
 const IDLE_MAX_S: u32 = LRU_MAX - 60 * AHEAD_MINUTES;
 /// The initial LFU counter. It is above 0 so that a new key is not evicted before it has a chance to be read.
@@ -91,9 +92,11 @@ pub fn lfu_counter(access: u32, now_ms: i64, config: LfuConfig) -> u8 {
 
 /// Returns a key's LFU eviction score. Keys with higher scores are evicted first.
 ///
-/// Ties are broken by idle time, so that formerly popular keys make room for new ones. Idle time is ignored once a
-/// counter has decayed to the initial value: such a key has been used more often than a new key, so it should not be
-/// evicted sooner.
+/// The lower the counter, the higher the score. Among keys with the same counter, the one that has been idle longest
+/// goes first, so that formerly popular keys make room for new ones.
+///
+/// The tie-break does not apply at or below the initial counter value. An old key that has decayed to that value would
+/// always lose the tie to a new key, even though it has been used more often.
 #[inline]
 pub(crate) fn lfu_score(access: u32, now_ms: i64, config: LfuConfig) -> u64 {
     let counter = lfu_counter(access, now_ms, config);

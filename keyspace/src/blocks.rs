@@ -16,9 +16,9 @@ pub const fn allocated(bytes: usize) -> usize {
 pub const LARGE_BYTES: usize = 128 << 10;
 /// Offset of a large block from the start of its allocation.
 ///
-/// The offset keeps large blocks from being page-aligned, because a page-aligned string can take twice as long to send
-/// as a reply. On AMD processors, the kernel copies slowly if the source is page-aligned and the destination starts a
-/// few bytes past a page boundary.
+/// On AMD processors, the kernel copies slowly if the source is page-aligned and the destination starts a few bytes
+/// past a page boundary. A page-aligned string can therefore take twice as long to send as a reply. This offset keeps
+/// large blocks from being page-aligned.
 pub const LARGE_OFFSET: usize = 256;
 
 /// Returns the usable capacity of a block of `bytes`: the size that it can reach without needing a larger allocation.

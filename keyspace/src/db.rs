@@ -9,7 +9,7 @@
 //! database, then slot. All slots in a [partition](PartitionLayout) share one lock and one hash table.
 //!
 //! *Exclusive access* means that no other thread is executing commands. An *extended stream* is a stream with state
-//! that Redis 7 and Valkey do not support, such as IDMP state.
+//! that Redis 7 and Valkey do not support, such as the IDMP records that XADD uses to detect duplicates.
 
 mod cells;
 pub mod slot;
@@ -73,8 +73,8 @@ impl Keyspace {
         self.first_key(Db::timed_key_counts, |slot| slot.first_timed().map(|entry| entry.key().into()))
     }
 
-    /// Returns the key of an [extended stream](crate::types::stream::StreamValue::is_extended), if there is one. The
-    /// index is cleaned up lazily, so the key may no longer hold such a stream.
+    /// Returns the key of an [extended stream](crate::types::stream::StreamValue::is_extended), if there is one. Each
+    /// slot keeps an index of these keys and cleans it up lazily, so the returned key may no longer hold such a stream.
     ///
     /// Requires: the caller holds no slot lock.
     pub fn first_extended_stream(&self) -> Option<Box<[u8]>> {
@@ -124,8 +124,8 @@ impl Keyspace {
         &self.compression
     }
 
-    /// Discards the compression dictionary if no keys remain. Must be called after a flush, because the dictionary
-    /// contains fragments of values.
+    /// Discards the compression dictionary if no keys remain. Must be called after a flush: the dictionary is built
+    /// from fragments of values, so it would otherwise retain some of the deleted data.
     pub fn forget_dictionary_if_empty(&self) {
         if self.is_empty() {
             self.compression.reset();
@@ -542,7 +542,8 @@ impl Db {
     }
 }
 
-/// A lock on the partition that contains a slot. Dropping the guard publishes the partition's key counts.
+/// A lock on the partition that contains a slot. Dropping the guard *publishes* the partition's key counts: it copies
+/// them to the database's counters, which other threads read without locking.
 pub struct SlotGuard<'a> {
     data: MutexGuard<'a, SlotData>,
     db: &'a Db,
@@ -567,8 +568,9 @@ impl SlotGuard<'_> {
         self.db.index
     }
 
-    /// Lets a running snapshot save the slot. Must be called before a change if the slot was locked for
-    /// reading, for example when an expired key is removed.
+    /// Lets a running snapshot preserve the slot's contents before they change. `Db::lock_write` does this
+    /// automatically. A caller that locked the slot in any other way must call this before modifying it, for example to
+    /// remove an expired key.
     #[inline]
     pub fn ensure_saved(&mut self) {
         if let Some(epoch) = self.db.snapshots.running()

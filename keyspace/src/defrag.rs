@@ -1,9 +1,9 @@
 //! Active defragmentation: an incremental pass over all keys that moves their allocations (*blocks*) out of sparsely
 //! used memory pages.
 //!
-//! The caller decides which pages are sparse. Moving memory does not change keys, values or their order, so it triggers
-//! no snapshot copy, log entry or notification. A pass keeps only cursors between steps, so any command may run in
-//! between.
+//! The caller decides which pages are sparse. Moving memory does not change keys, values or their order, so a running
+//! snapshot need not save them first, nothing is propagated to the AOF or replicas, and no client is notified. A pass
+//! keeps only cursors between steps, so any command may run in between.
 
 pub use crate::defragmenter::{BlockContent, DefragCounts, SparsePagePredicate};
 
@@ -52,8 +52,8 @@ struct PartlyMovedValue {
 }
 
 impl DefragPass {
-    /// Visits about `budget` blocks, and adds the hit and miss counts to `tally`. Locks one slot at a time, and never
-    /// waits for a lock.
+    /// Visits about `budget` blocks, and counts in `tally` how many were moved (hits) or left in place (misses). Locks
+    /// one slot at a time, and never waits for a lock.
     pub fn step(
         &mut self,
         keyspace: &Keyspace,

@@ -1,7 +1,8 @@
 //! `Defragmenter`: moves blocks of memory out of sparse pages, for [defragmentation](crate::defrag).
 //!
 //! Moving a block needs no unsafe code: a copy is allocated, and the original is dropped. The allocator packs the
-//! copies together. Shared blocks are not moved, because copying one would not free the original.
+//! copies together. A block with another owner, such as a snapshot, is not moved, because copying it would not free the
+//! original.
 //!
 //! Large values are moved incrementally. Each value type divides its data into *parts*, such as a list of nodes or an
 //! array of buckets, and calls [`Defragmenter::part`] for each, always in the same order. The defragmenter skips the
@@ -110,7 +111,8 @@ impl Defragmenter {
         }
     }
 
-    /// Like [`Defragmenter::part`], for the indices below `len`.
+    /// Visits the next part of a value by calling `visit` for each index in `0..len`, resuming where the previous step
+    /// stopped.
     pub fn indices(&mut self, len: usize, mut visit: impl FnMut(&mut Defragmenter, usize)) {
         self.part(|defragmenter, at| {
             let index = usize::try_from(at).ok().filter(|&index| index < len)?;
@@ -119,7 +121,7 @@ impl Defragmenter {
         });
     }
 
-    /// Like [`Defragmenter::part`], for work that later steps should not repeat.
+    /// Runs `visit` as a part of its own, so that it is not repeated when a later step resumes the same value.
     pub fn once(&mut self, mut visit: impl FnMut(&mut Defragmenter)) {
         self.indices(1, |defragmenter, _| visit(defragmenter));
     }

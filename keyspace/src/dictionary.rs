@@ -7,8 +7,8 @@
 //!  └────────────┴──────────────────┴───────────┘
 //! ```
 //!
-//! A key can outlive its keyspace: in a snapshot, in the lazy-free queue, or in a debugger's copy. Dictionaries are
-//! therefore global and reference-counted.
+//! A key can outlive its keyspace, for example in a snapshot or in the lazy-free queue, and still needs its dictionary.
+//! Dictionaries are therefore global and reference-counted.
 //!
 //! **Invariant:** a dictionary exists exactly as long as a [`Dictionary`] or a stored string refers to it.
 
@@ -36,7 +36,8 @@ static DICTIONARY_SLOTS: [DictionarySlot; 64] = [const { DictionarySlot::new() }
 
 struct DictionarySlot {
     content: ArcSwapOption<Vec<u8>>,
-    /// Updated by writers, so kept on a separate cache line from `content`, which readers need.
+    /// Updated whenever a string is stored or freed. Kept on its own cache line, so that these updates do not slow down
+    /// threads that read `content` to decompress.
     counts: CachePadded<DictionaryUsage>,
 }
 
@@ -74,8 +75,8 @@ impl DictionarySlot {
 pub struct DictionaryContent(pub(crate) Arc<Vec<u8>>);
 
 impl DictionaryContent {
-    /// The format marker that starts the encoded form. It is a NUL byte, so `redis-check-rdb` does not print the
-    /// content that follows.
+    /// The format marker that starts the encoded form. Dictionaries are saved in an RDB auxiliary field, which
+    /// `redis-check-rdb` prints as a C string. A leading NUL byte keeps the content out of that output.
     const FORMAT: u8 = 0;
     pub const MAX_ENCODED_BYTES: usize = 1 + DICTIONARY_BYTES;
 

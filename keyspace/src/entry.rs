@@ -6,7 +6,11 @@
 //!   memory. For a [compressed](crate::compression) string, the limit applies to the compressed length.
 //! - A collection that packs into [`INLINE_MAX`] bytes is also stored inline.
 //! - A string that is the decimal form of an `i64` is stored as an integer.
-//! - Everything else is a `SharedObject`.
+//! - Everything else is a reference-counted `SharedObject`. It is *shared* while it has another owner, such as a
+//!   snapshot, a pending reply or a key created by COPY.
+//!
+//! Inline bytes carry a 4-bit *tag* that identifies their encoding. Each entry also has *access bits*, which hold the
+//! key's LRU or LFU data.
 //!
 //! A new value is written in place if the block size stays the same. `entry/block.rs` shows the layout.
 
@@ -33,7 +37,8 @@ use block::{Block, COMPRESSED, StoredValue, WORD_BYTES};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
 pub const EMBSTR_MAX: usize = 44;
-/// Minimum number of a [`PatchedString`]'s changed blocks that each write merges back into the original string.
+/// A long string that is modified while shared becomes a [`PatchedString`]: the original, plus copies of the changed
+/// blocks. Once the original is no longer shared, each write merges at least this many blocks back into it.
 const SETTLED_PER_CHANGE: usize = 32;
 /// Number of changed blocks merged back per call to [`Entry::settle_string`].
 const SETTLED_PER_STEP: usize = 256;
@@ -46,7 +51,7 @@ const RAW: u8 = 8;
 /// The tag bit for an inline collection with no elements.
 const EMPTY: u8 = 8;
 
-/// A key with its value, expiry and access information.
+/// A key with its value, expiry and LRU/LFU data.
 pub struct Entry(Block);
 
 /// A new value for an entry.
@@ -509,7 +514,8 @@ impl Entry {
         }
     }
 
-    /// Like [`Entry::memory_bytes`], but exact, and without the parts that the value [shares](Object::unshared_bytes).
+    /// Returns the exact size of the entry in bytes, excluding any parts of the value that [have other
+    /// owners](Object::unshared_bytes).
     pub fn unshared_bytes(&self) -> usize {
         let of_object = |object: &SharedObject| WORD_BYTES + size_of::<Object>() + object.unshared_bytes();
         self.0.size() + self.object_arc().map_or(0, of_object)
@@ -540,8 +546,8 @@ impl Entry {
         self.address().prefetch(2);
     }
 
-    /// Prefetches the first kilobyte of the value's allocation. Once the key is evicted, the allocator is likely to
-    /// reuse that memory for the next write.
+    /// Prefetches the first kilobyte of a value that is about to be evicted. The allocator is likely to reuse that
+    /// memory for the next write, which then finds it in the CPU cache.
     pub(crate) fn prefetch_for_reuse(&self) {
         let (address, bytes) = match self.object_arc().and_then(|object| object.as_contiguous()) {
             Some(string) => (Address::of(string.as_ptr()), string.len()),

@@ -78,7 +78,8 @@ impl Policy {
         matches!(self, Policy::VolatileLru | Policy::AllkeysLru) || self.is_lfu() || self.is_lrm()
     }
 
-    /// Whether the access bits contain the time of the last change (least recently modified).
+    /// Whether the policy evicts the least recently modified (LRM) keys, so that only writes update a key's access
+    /// bits.
     pub const fn is_lrm(self) -> bool {
         matches!(self, Policy::VolatileLrm | Policy::AllkeysLrm)
     }
@@ -188,7 +189,8 @@ pub struct Evictor {
     victims_left: usize,
     /// The number of keys to sample per database in this round.
     sample_keys: usize,
-    /// A database whose sample is used up. It must be sampled again before the next eviction.
+    /// A database that has had as many keys evicted as its last sample was sized for. It must be sampled again before
+    /// the next eviction.
     exhausted: Option<usize>,
 }
 
@@ -229,7 +231,8 @@ const ROUND_FRACTION: usize = 128;
 const FULL_SAMPLES: usize = 8;
 
 impl Evictor {
-    /// Returns the next key to evict. For `gives_up`, see [`Db::lock_unless`](crate::Db::lock_unless).
+    /// Returns the next key to evict. Polls `gives_up` while waiting for a slot lock, and stops waiting if it returns
+    /// true.
     ///
     /// Requires: the caller holds no slot lock.
     pub fn pick<'k>(
@@ -315,7 +318,8 @@ impl Evictor {
         Ok(())
     }
 
-    /// Adds a sample of each population to the pool. Returns how many evictions the samples are sufficient for.
+    /// Samples the evictable keys of each database in `populations`, and adds the best candidates to the pool. Returns
+    /// how many evictions the samples are sufficient for.
     fn sample(
         &mut self,
         populations: &[EvictableKeys<'_>],
@@ -332,7 +336,9 @@ impl Evictor {
                 keep_best(&mut found);
             }
             let (db, start) = (population.db.index(), found.len());
-            // A candidate from a large database represents more keys, so it wins proportionally more ties.
+            // Databases of different sizes get samples of the same size, so breaking ties uniformly would drain small
+            // databases first. Scale each tiebreaker by the fraction of keys sampled, so that a large database wins
+            // proportionally more ties.
             let sampled_share = self.sample_keys.min(population.keys) as f32 / population.keys as f32;
             let source = self
                 .sources

@@ -70,8 +70,8 @@ impl ExpireCycle {
 
     /// Visits about `entries` keys in the next slot that has expiring keys. Returns `None` if no key has an expiry.
     ///
-    /// `on_expired` must delete and log each expired key. It runs with the slot locked, after
-    /// [`SlotGuard::ensure_saved`].
+    /// `on_expired` must delete each expired key, and propagate the deletion to the AOF and replicas. It runs with the
+    /// slot locked, and need not call [`SlotGuard::ensure_saved`] before modifying the slot.
     pub fn step(
         &mut self,
         db: &Db,
@@ -169,9 +169,9 @@ impl FieldExpireCycle {
         self.due.is_empty()
     }
 
-    /// Calls `on_overdue`, with the slot locked, for the hash with the earliest expired field. The callback must remove
-    /// and log at least that field. As long as it returns true, it is called again for the slot's other hashes with
-    /// expired fields.
+    /// Calls `on_overdue`, with the slot locked, for the hash or set with the earliest expired field. The callback must
+    /// remove at least that field, and propagate the removal to the AOF and replicas. As long as it returns true, it is
+    /// called again until the slot has no expired fields.
     pub fn step(
         &mut self,
         keyspace: &Keyspace,

@@ -77,7 +77,8 @@ impl KeyCounts {
         std::iter::successors(self.next(0), |slot| self.next(slot.index() + 1))
     }
 
-    /// Locates the key with overall rank `before`. Returns its slot, and its rank within that slot.
+    /// Locates the key at index `before`, counting through all partitions in slot order. Returns its partition, and its
+    /// index within that partition.
     pub(crate) fn locate_key(&self, before: usize) -> Option<(Slot, usize)> {
         let (PartitionCounters { each, groups }, mut left) = (&**self.counts.get()?, before as u64);
         let first = GROUP * locate(groups, |group| group.load(Relaxed), &mut left).unwrap_or(0);
@@ -172,8 +173,9 @@ impl VisibleKeyCounts<'_> {
         self.key_counts.count(slot)
     }
 
-    /// Locates the visible key with rank `before`. Falls back to any non-empty partition if keys were removed
-    /// concurrently.
+    /// Locates the key at index `before`, counting through the visible partitions in slot order. Returns its partition,
+    /// and its index within that partition. If concurrent removals have put `before` out of range, returns the first
+    /// visible key.
     pub(crate) fn locate_key(self, before: usize) -> Option<(Slot, usize)> {
         let place =
             if self.hidden.is_any() { self.find_key(before) } else { self.key_counts.locate_key(before) };

@@ -20,11 +20,12 @@ pub(crate) fn depth_of(index: usize, count: usize) -> u32 {
     level + u32::from(is_split)
 }
 
-/// Converts between a scan position of `bits` bits and the cursor that clients see, in either direction. Higher bits
-/// are ignored.
+/// Converts between a scan position and the cursor that clients see, in either direction, by reversing the low `bits`
+/// bits. Higher bits are ignored.
 ///
-/// As in Redis, the client's cursor is less than twice the number of buckets. This matters because many clients store
-/// it in a double or a 32-bit integer.
+/// Scans visit hashes in bit-reversed order, so a position has its significant bits at the top and is a huge number.
+/// Reversing it yields a cursor below twice the number of buckets, as in Redis. This matters because many clients store
+/// the cursor in a double or a 32-bit integer.
 #[inline]
 pub(crate) fn reversed(position: u64, bits: u32) -> u64 {
     position.reverse_bits() >> (64 - bits)

@@ -68,7 +68,7 @@ pub(crate) const END: u64 = 1 << POSITION_BITS;
 /// A mask with the lowest bit of each lane's fingerprint byte set.
 const LANES: u64 = 0x0000_0101_0101_0101;
 
-/// A hash table. An empty table does not allocate. The root is stored inline, which saves a cache miss.
+/// A hash table. An empty table does not allocate. `root` is not boxed, which saves a cache miss per lookup.
 pub struct Table<T> {
     root: TableInner<T>,
 }
@@ -390,7 +390,8 @@ impl<T: Item> Table<T> {
 
     /// Returns a random item. The choice is uniform as long as overflow chains are short.
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<&T> {
-        /// Rejection sampling: each chain is treated as having this many lanes, and picking a free lane causes a retry.
+        /// Chains vary in length, so picking a chain and then one of its items would favor items in short chains.
+        /// Instead, each chain is treated as having at least this many lanes, and picking a free lane causes a retry.
         const DRAWN: usize = 2 * BUCKET_CAPACITY;
         const TRIES: usize = 256;
         let root = &self.root;
@@ -761,8 +762,9 @@ impl<T: std::fmt::Debug> std::fmt::Debug for Table<T> {
 
 /// Defragmentation.
 impl<T: Item> Table<T> {
-    /// Defragments a few buckets at the end of the range `0..left`, and calls `visit` for their items. Returns the new
-    /// `left`. Works backward, because a table that shrinks between calls moves items to earlier buckets.
+    /// Defragments the last few of the buckets `0..left`, and calls `visit` for their items. Returns the number of
+    /// buckets still to visit. Works backward: a table that shrinks between calls moves items to earlier buckets, where
+    /// a forward pass would miss them.
     pub(crate) fn defragment(
         &mut self,
         left: usize,

@@ -26,7 +26,7 @@ use twox_hash::XxHash3_64;
 
 /// The RDB AUX field that holds the catalog.
 pub const AUX_FIELD: &[u8] = b"balas-indexes";
-/// The RDB AUX field that holds part of a VECTOR field's graph.
+/// The RDB AUX field that holds part of a VECTOR field's nearest-neighbor (HNSW) graph.
 pub const GRAPH_FIELD: &[u8] = b"balas-graph";
 
 /// Returns whether `module` is the RDB name of Redis' or Valkey's search module.
@@ -34,7 +34,8 @@ pub fn is_of_stock(module: &str) -> bool {
     ["ft_index0", "Vk-Search"].contains(&module)
 }
 
-/// Maximum number of tombstones. A node that has missed more drops than this can resurrect the oldest dropped names.
+/// Maximum number of tombstones. Beyond this, the oldest are discarded. Once a name's tombstone is gone, merging with a
+/// node that missed the drop brings the name back.
 const DROPPED_MAX: usize = 1000;
 
 /// The lowest record version used within a cluster. A node uses lower versions until it joins a cluster, so that the
@@ -157,7 +158,8 @@ impl Catalog {
         (RecordKind::Alias, name, Vec::new())
     }
 
-    /// Returns whether the index's last change included the [`Catalog::skipping_scan`] marker.
+    /// Returns whether the index's last change was an FT.ALTER with SKIPINITIALSCAN, as recorded by
+    /// [`Catalog::skipping_scan`].
     pub fn skips_scan(&self, index: &[u8], fields: usize) -> bool {
         let (kind, name, _) = Catalog::skipping_scan(index, fields);
         let both = self.records.get(&(kind, name)).zip(self.get(RecordKind::Index, index));
@@ -218,7 +220,8 @@ impl Catalog {
         taken
     }
 
-    /// Removes all tombstones. They are needed only in cluster mode.
+    /// Removes all tombstones. They are needed only in cluster mode, where they keep a merge with another node's
+    /// catalog from restoring a dropped name.
     pub fn forget_dropped(&mut self) {
         self.keep_last_dropped(0);
     }

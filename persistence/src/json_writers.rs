@@ -1,6 +1,6 @@
-//! Infers which server logged the JSON writes in an AOF, so that they are replayed with that server's semantics. Redis
-//! and Valkey interpret some JSON commands differently. A [marked](protocol::json_rules) write states which semantics
-//! apply, so only unmarked writes need this inference.
+//! Infers which server appended the JSON writes to an AOF. Redis and Valkey interpret some JSON commands differently,
+//! so each write must be replayed with its writer's semantics. A [marked](protocol::json_rules) write encodes its
+//! semantics in the capitalization of the command name, so only unmarked writes need this inference.
 //!
 //! Several servers may have appended to one file. Balas leaves two kinds of *boundaries* in the file: *seals* (checksum
 //! annotations), and a [`note`] when it starts appending after another server's commands. Commands before a boundary
@@ -26,7 +26,8 @@ use std::io::Read;
 /// shutdown seal.
 pub const SIGN: &str = crate::rdb::JSON_FIELD;
 const NOTE: &str = "#balas-json:";
-/// Prefixes of the seals that contain a replication ID.
+/// Prefixes of the seals that contain a replication ID. `RUNNING_SEAL` is written while the server runs, and
+/// `FINAL_SEAL` at shutdown.
 pub const RUNNING_SEAL: &str = "#balas-at:";
 pub const FINAL_SEAL: &str = "#balas-repl:";
 
@@ -79,8 +80,9 @@ impl BaseOrigin {
             |dialect: Dialect| field(dialect.producer().0) == Some(dialect.producer().1.as_bytes());
         let (producer, has_sign) = (reader.producer(), field(SIGN).is_some());
         let is_valkey = producer.fork() == Some(ServerFamily::Valkey);
-        // Valkey reuses the snapshot from a full sync as its base. Such a base identifies the master, not the server
-        // that logged the tail.
+        // `aof-base 0` means that this base is a master's snapshot, which a Valkey replica reused after a full sync.
+        // Its AUX fields describe the master, not the server that appended the tail, so they are no evidence that Redis
+        // wrote the tail.
         if field("aof-base") == Some(b"0") && !is_valkey {
             return BaseOrigin::default();
         }
@@ -135,7 +137,8 @@ pub fn name_of(rules: JsonSemantics) -> &'static str {
 pub enum ReplayMode {
     /// The writer is known, either from the files or from `json-log-rules`.
     Certain(JsonWriteOrigin),
-    /// The writer is a guess. The attempt fails at the first command that this writer could not have logged.
+    /// The writer is a guess. The replay fails at the first command that this writer could not have appended, so that
+    /// the next guess, if any, can be tried.
     Strict(JsonWriteOrigin),
     /// The writer is a guess. Commands that cannot be applied to the data are skipped, as in Balas 0.3.
     Lenient(JsonWriteOrigin),

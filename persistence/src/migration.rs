@@ -67,8 +67,8 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
     }
 }
 
-/// Like [`entries`], for one large value. Takes the key, expiry and value separately, so that it can run after the slot
-/// lock has been released.
+/// Appends the commands that recreate one large value piece by piece. Takes the key, expiry and value instead of a
+/// borrowed `Entry`, so that it can run after the lock on the key's slot has been released.
 pub fn parts_in_pieces(
     out: &mut StreamingBuffer<'_, '_>,
     key: &[u8],

@@ -89,8 +89,8 @@ fn raw_part(
     made.value().object().map_or(0, |object| object.len() - expired)
 }
 
-/// Like [`entry`], but takes the key, expire time and value separately, so that a large value can be streamed after its
-/// slot has been unlocked.
+/// Appends the commands that create a key. Takes the key, expire time and value instead of a borrowed `Entry`, so that
+/// a large value can be streamed after the lock on its slot has been released.
 pub fn parts_in_pieces(
     out: &mut StreamingBuffer<'_, '_>,
     key: &[u8],

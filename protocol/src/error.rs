@@ -19,8 +19,8 @@ pub enum ErrorKind {
     /// An internal signal, never sent to the client: the command has changed nothing and must be retried with exclusive
     /// access to the dataset.
     NeedsExclusive,
-    /// The slot is being handed over to another node. The command waits instead of failing, unless it has already
-    /// started.
+    /// The command's slot is paused while it is handed over to another node. A command that has not started yet waits
+    /// for the handover instead of failing with this error.
     SlotHeld,
 }
 
@@ -106,7 +106,7 @@ impl ReplyError {
         ReplyError::of(ErrorKind::Refused, text)
     }
 
-    /// Like [`ReplyError::fixed`], with [`ErrorKind::State`].
+    /// Creates an [`ErrorKind::State`] error with a static message.
     pub const fn of_state(text: &'static str) -> ReplyError {
         ReplyError::of(ErrorKind::State, text)
     }

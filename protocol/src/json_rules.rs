@@ -1,5 +1,5 @@
-//! Records whether a logged JSON write has Redis or Valkey semantics. Both servers log these commands verbatim, but the
-//! same command can produce different documents.
+//! Records whether a JSON write in the AOF or the replication stream has Redis or Valkey semantics. Both servers
+//! propagate these commands verbatim, but the same command can produce a different document on each.
 //!
 //! Balas encodes the semantics in the capitalization of the command name, such as `jsOn.SET`. This capitalization is
 //! the command's *mark*. Command names are case-insensitive and marking preserves their length, so a replica can mark
@@ -78,7 +78,8 @@ fn is_prefix(bytes: &[u8]) -> bool {
     bytes.eq_ignore_ascii_case(b"json.")
 }
 
-/// Returns whether a server with these semantics would get the same result as Balas from the logged command `name`.
+/// Returns whether a server with these semantics would get the same result as Balas from a propagated command, based on
+/// the mark in its `name`.
 pub fn is_safe_for(rules: JsonSemantics, name: &[u8]) -> bool {
     !is_write(name)
         || SemanticsMark::of(name)

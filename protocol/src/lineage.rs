@@ -120,9 +120,11 @@ impl Lineage {
         }
     }
 
-    /// Returns whether a replica with this dataset should replace its master instead of syncing from it. `was_linked`
-    /// means that the replica has kept running since it was connected to this master, which shows that no operator
-    /// stopped it to restore a backup.
+    /// Returns whether a replica with this dataset should replace its master instead of syncing from it.
+    ///
+    /// A master that restarts with older data has either lost writes or been deliberately restored from a backup.
+    /// `was_linked` means that the replica has kept running since it was last connected to this master. That is taken
+    /// as evidence against a restore, for which an operator would have stopped the replica too.
     ///
     /// Replacing the master requires an operator's decision, or proof that the master has lost writes from its own
     /// history. Unrelated data proves nothing, because an operator may have put it there.

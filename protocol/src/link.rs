@@ -6,15 +6,17 @@
 //! nothing, because a firewall can cause them without the process knowing.
 //!
 //! To rule out proxies, a FIN counts as evidence only on a *direct* link, where both ends see the same addresses and
-//! ports. Most proxies change at least one of these. A transparent proxy does not, but when it closes a connection,
-//! both ends see the close, so the invariant below applies.
+//! ports. Most proxies change at least one of these. A transparent proxy does not, so its FIN can be mistaken for an
+//! exit. The mistake is safe because both ends see the close, as explained below.
 //!
 //! **Invariant:** both ends apply [`indicates_peer_exit`]. If a close makes peers wrongly conclude that a master has
 //! exited, the master sees the same close and concludes that those peers no longer support it.
 
 use std::net::SocketAddr;
 
-/// Returns how long a master keeps its role after a clean shutdown: the configured timeout, minus the time for an election.
+/// Returns how long peers wait for a master to return after a clean shutdown before they start a failover. Time for an
+/// election is subtracted from `timeout_ms`, so that the failover can finish at about the timeout. The result is at
+/// least half the timeout.
 pub fn grace_period_ms(timeout_ms: i64) -> i64 {
     const ELECTION_MS: i64 = 600;
     (timeout_ms - ELECTION_MS).max(timeout_ms / 2)

@@ -86,8 +86,9 @@ impl RequestParser {
         self.ranges.iter().map(|&(start, end)| end.saturating_sub(start) as usize).sum()
     }
 
-    /// Returns the length of the current argument if it is at least `min_len`. The caller must then read the argument
-    /// into a separate buffer. The parser treats it as an empty argument at the current position.
+    /// Takes the current argument out of the parser if it has at least `min_len` bytes, and returns its length. The
+    /// caller must then read its contents into a separate buffer. The parser expects only the trailing CRLF in the
+    /// query buffer, and records an empty argument there.
     pub fn take_large(&mut self, min_len: usize) -> Option<usize> {
         let len = self.bulk.filter(|&len| len >= min_len)?;
         self.bulk = Some(0);

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// The assumed word length for converting LEN to bytes, as in Redis.
+/// The assumed bytes per word, for converting SUMMARIZE's LEN option from words to bytes. Redis uses the same value.
 const WORD_BYTES: usize = 6;
 /// The maximum distance, in words, between consecutive matches in one fragment.
 const FRAGMENT_GAP: usize = 8;
@@ -270,7 +270,8 @@ fn start_of_context(text: &[u8], range: Range<usize>) -> usize {
         .unwrap_or(range.end)
 }
 
-/// Like [`start_of_context`], but from the end. As in Redis, one separator is kept if no whole word fits.
+/// Returns where a fragment's context ends, dropping the possibly partial last word in `range` and the separators
+/// before it. As in Redis, one separator is kept if no whole word fits.
 fn end_of_context(text: &[u8], range: Range<usize>) -> usize {
     let mut rest = range.clone().rev().skip_while(|&at| is_word_byte(text[at]));
     rest.find(|&at| is_word_byte(text[at]) || at == range.start).map_or(range.start, |at| at + 1)

@@ -129,7 +129,8 @@ impl Hits {
         let mut out = Writer(vec![VERSION]);
         out.number(self.total);
         out.list(&self.hits, write_hit);
-        // Write the trailer only when needed. Older releases lack the options that need it, so they never receive it.
+        // The maximum score, payloads and explanations go in an optional trailer, which nodes on older releases cannot
+        // decode. Those nodes never request these values, so omitting an empty trailer keeps the format compatible.
         if self.max_score > 0.0
             || self.hits.iter().any(|hit| hit.payload.is_some() || !hit.explanation.is_empty())
         {

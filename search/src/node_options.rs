@@ -22,7 +22,8 @@ pub struct NodeOptions {
     pub max_expansions: usize,
     /// The maximum offset and count for LIMIT. `None` selects the command's default.
     pub max_results: Option<usize>,
-    /// Whether the coordinator can decode rows that contain exact large integers.
+    /// Whether the coordinator can decode exact large integers in FT.AGGREGATE rows. Older versions cannot, so shards
+    /// round such values to doubles unless this is set.
     pub reads_integers: bool,
 }
 

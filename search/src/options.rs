@@ -35,8 +35,9 @@ pub(crate) struct Options<'a> {
     scorer: Option<&'a [u8]>,
     tanh_factor: Option<usize>,
     payload: &'a [u8],
-    /// The names of the internal `NodeOptions` parameters seen so far. Duplicates are rejected, so that a client cannot
-    /// override these settings through PARAMS.
+    /// The names of the `NodeOptions` settings seen so far. The coordinating node sends these settings to the shards as
+    /// extra PARAMS. Duplicates are rejected, so that a client cannot override a setting with a parameter of the same
+    /// name.
     node_names: BTreeSet<&'a [u8]>,
     pub timeout_ms: Option<u64>,
 }

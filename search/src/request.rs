@@ -178,7 +178,8 @@ impl Request {
             || self.content.as_ref().is_some_and(|content| content.has_all || !content.stored.is_empty())
     }
 
-    /// Whether matching and sorting use only the first `count` schema fields.
+    /// Whether matching and sorting use only the first `count` schema fields. If so, the request need not wait for
+    /// fields appended by FT.ALTER to be indexed.
     pub fn needs_only(&self, definition: &Definition, count: usize) -> bool {
         self.fields(definition).last().is_none_or(|&last| last < count)
     }
@@ -197,7 +198,8 @@ impl Request {
         fields
     }
 
-    /// Whether the LIMIT offset is larger than the page size.
+    /// Whether the LIMIT offset is larger than the page size. Most hits are then skipped, so the caller first asks the
+    /// shards for keys only, without their fields.
     pub fn is_deep_page(&self) -> bool {
         self.offset > self.limit
     }

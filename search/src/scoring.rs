@@ -32,7 +32,8 @@ pub(crate) struct DocumentStats<'a> {
     /// The frequency of the document's most frequent word.
     pub max_frequency: f64,
     pub payload: Option<&'a [u8]>,
-    /// The result of [`spread`], if the scorer needs it.
+    /// The divisor that penalizes query words for being far apart in the document. Computed by [`spread`] if the scorer
+    /// needs it.
     pub spread: f64,
 }
 

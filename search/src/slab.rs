@@ -1,4 +1,5 @@
-//! A sparse array indexed by small IDs. Unused IDs take no memory, and clones share unmodified pages.
+//! A sparse array indexed by small IDs. Items are stored in fixed ranges of IDs called pages, which are grouped into
+//! branches. Unused IDs take no memory, and clones share unmodified pages.
 
 use crate::shared::{CowArc, TransientMemory};
 use std::ops::{Index, IndexMut};

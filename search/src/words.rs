@@ -75,8 +75,8 @@ pub(crate) fn split(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     spans(text).map(|span| normalized(&text[span]))
 }
 
-/// Lowercases each character independently, so that prefixes remain prefixes. In invalid UTF-8, only ASCII letters
-/// change.
+/// Lowercases each character independently. `str::to_lowercase` treats a word-final sigma specially, so a lowercased
+/// prefix might no longer match the lowercased word. In invalid UTF-8, only ASCII letters change.
 pub fn lower_case(mut text: Vec<u8>) -> Vec<u8> {
     if !text.is_ascii()
         && let Ok(text) = str::from_utf8(&text)
@@ -142,7 +142,8 @@ pub(crate) fn sound(word: &[u8]) -> Option<Vec<u8>> {
     if !(MIN_PHONETIC_BYTES..=MAX_ANALYZED_BYTES).contains(&word.len()) {
         return None;
     }
-    // Pass only ASCII without spaces: the encoder slices by byte, and expects at least three bytes after trimming.
+    // Replace everything but ASCII letters with `_`. The encoder slices its input at byte offsets, which could split a
+    // multibyte character, and it expects at least three bytes to remain after trimming whitespace.
     let text = String::from_iter(
         word.iter().map(|&byte| if byte.is_ascii_alphabetic() { char::from(byte) } else { '_' }),
     );

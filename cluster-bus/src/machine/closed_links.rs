@@ -1,12 +1,15 @@
 //! Protects a running master whose peer may have mistaken a closed link for a [process exit](super::process_end).
 //!
-//! A transparent proxy closes both of its connections with a FIN, and also turns a reset into a FIN. A peer can
-//! therefore make this mistake whenever a link that appears to be direct is closed gracefully, or closed by this node.
+//! A *lease* is a time-limited promise from a *voter* (a master with slots) not to vote for this master's replicas. A
+//! peer that sees a link close with a FIN takes that as evidence that this process has exited. Such evidence allows a
+//! *fast failover*, which does not wait for leases to expire.
+//!
+//! The evidence can be false. A transparent proxy closes both of its connections with a FIN, and also turns a reset
+//! into a FIN. So whenever a link that appears to be direct is closed gracefully, or closed by this node, the peer may
+//! believe that this process has exited.
+//!
 //! The peer is then *in doubt* until it answers a lease request that was sent after its links were restored. By then
 //! the peer has discarded the closed link, so a late FIN has no effect.
-//!
-//! A *lease* is a time-limited promise from a *voter* (a master with slots) not to vote for this master's replicas. A
-//! *fast failover*, which follows a process exit, does not wait for leases to expire.
 //!
 //! **Invariant:** while a replica of this master is in doubt, leases from voters in doubt do not count. A fast failover
 //! requires both the replica and the voters to have seen the link close.
@@ -21,8 +24,9 @@ const DOUBT_TIMEOUTS: i64 = 2;
 impl Machine {
     /// Records that a link was closed gracefully, or by this node. Requires: the link has not been removed yet.
     pub(super) fn note_close(&mut self, cx: &Cx<'_>, link: LinkId) {
-        // An idle link exists only to detect a process exit. Count it as soon as it connects: the peer relies on the
-        // link even before the peer's PONG arrives here.
+        // An idle link is an extra, silent connection that exists only to detect a process exit. Its closing puts the
+        // peer in doubt even if the peer's PONG never arrived, because the peer relies on the link as soon as it has
+        // received the PING.
         let is_idle = self.is_idle_link(link) && self.links.is_up(link);
         if let Some(idx) =
             self.links.get(link).filter(|link| link.is_direct() || is_idle).and_then(|link| link.node)

@@ -10,8 +10,9 @@ use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use std::net::IpAddr;
 
-/// How long this node reclaims an imported slot from stale claims, in node timeouts. See
-/// [`reclaim_imported_slots`](Machine::reclaim_imported_slots).
+/// How long a newly imported slot is protected, in node timeouts. The former owner may keep claiming the slot, even
+/// with a greater epoch, until it learns that the migration has ended. During this time, this node responds by [bumping
+/// its own epoch](Machine::reclaim_imported_slots) instead of giving up the slot.
 const IMPORT_PROTECTION_TIMEOUTS: i64 = 2;
 /// The maximum number of times that this node reclaims an imported slot.
 const IMPORT_RECLAIMS: u8 = 16;
@@ -267,7 +268,8 @@ impl Machine {
             notice(cx, format!("configEpoch updated after importing slot {slot}"));
         }
         self.announcements.claims = true;
-        // Request leases now: a master needs them to accept writes, and has none yet if this is its first slot.
+        // To accept writes, a master needs leases: promises from the other masters not to vote for its replicas.
+        // Request them now, because this node has none yet if this is its first slot.
         self.renew_lease(cx);
         self.todo.save_and_update();
     }

@@ -80,8 +80,8 @@ impl Machine {
         let address = (ip, bus_port);
         let is_reached = |idx: NodeIdx| idx == self.me || self.answered_link_to(idx).is_some();
         let is_there = |(idx, node): (NodeIdx, &Node)| {
-            // Do not probe while the regular link is still being opened: the peer would replace that link with the
-            // probe.
+            // Do not probe while the regular link is still being opened. The peer keeps only one incoming link per
+            // node, so the probe would displace the regular link.
             let is_connecting = node
                 .link
                 .and_then(|link| self.links.get(link))

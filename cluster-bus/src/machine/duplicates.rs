@@ -1,5 +1,6 @@
 //! Detects two processes with the same node ID, which happens when a directory is copied with its nodes.conf. The
-//! process that is already in the cluster keeps the ID.
+//! process that is already in the cluster keeps the ID. The two are told apart by their *run ID*, a random number that
+//! each process picks at startup.
 //!
 //! ```text
 //!  copy                        this node                       original

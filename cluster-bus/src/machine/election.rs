@@ -60,7 +60,9 @@ pub(super) enum ElectionCause {
     },
     /// This replica is an [in-sync member](super::in_sync), and its master has stopped responding.
     Silent,
-    /// This node is a master that needs re-election, because voters hold pledges for a candidate that has disappeared.
+    /// This node is a master that must be re-elected. Some voters hold pledges for a candidate that has since
+    /// disappeared, so they cannot tell whether this master was replaced. Winning in a greater epoch voids those
+    /// pledges.
     Opposed(ReelectionReason),
     Manual,
 }
@@ -322,7 +324,8 @@ impl Machine {
     /// link that carried the vote request.
     fn announce_withdrawal(&mut self, cx: &mut Cx<'_>) {
         if self.me().is_master() {
-            // A master must save its newest in-sync set before sending it.
+            // `send_set_to_voters` sends this master's newest in-sync set. Save the set first, or its version number
+            // could be reused for a different set after a crash.
             self.todo.save_and_sync();
         }
         self.broadcast_pong(cx, PongRecipients::Everybody);
@@ -341,9 +344,10 @@ impl Machine {
         let age_ms = match (self.replication.master_link, self.replication.provenance) {
             (MasterLinkState::Up { last_interaction_ms: at_ms } | MasterLinkState::Down { since_ms: at_ms }, _)
             | (MasterLinkState::Never, DatasetOrigin::Replica { until_ms: at_ms }) => now_ms - at_ms,
-            // This node is a former master that never synced with its successor. It is eligible if the successor failed
-            // within 1.5 node timeouts. Redis can take that long to detect a failure, so under Redis this node would
-            // still be the master.
+            // This node is a former master that never synced with its successor, so it lacks all writes that the
+            // successor accepted. It is still eligible if the successor failed within 1.5 node timeouts of this node's
+            // last moment as master. Redis can take that long to detect a failure, so under Redis there would have been
+            // no failover, and this node would still be the master.
             (MasterLinkState::Never, DatasetOrigin::Master { until_ms }) => {
                 let served_ms = self.nodes[master].reported_alive_ms.unwrap_or(now_ms) - until_ms;
                 return served_ms
@@ -360,9 +364,12 @@ impl Machine {
         age_ms <= limit_ms.saturating_add(self.config.repl_ping_period_ms)
     }
 
-    /// Whether a different node replies at the address of `master`, which suggests that the master has lost its files.
-    /// Also returns true if that happened to an earlier master of the shard that would still be the master without fast
-    /// failover.
+    /// Whether there is no point in waiting for `master` to return with its data. That is the case if a different node
+    /// replies at its address, which suggests that the master has lost its files.
+    ///
+    /// Also returns true if a different node replies at the address of an earlier master of the shard, and `master`
+    /// outlived that master by less than a node timeout. Without fast failover, the earlier master would never have
+    /// been replaced.
     fn has_lost_master_for_good(&self, master: NodeIdx) -> bool {
         let successor = &self.nodes[master];
         let was_replaced_early = |node: &Node| {
@@ -454,7 +461,9 @@ impl Machine {
 
     fn request_votes(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         if self.transfers.has_prepared() && !self.election.is_candidate() {
-            // Skip one epoch, because the master may have used it to claim imported slots.
+            // The shard is completing an atomic slot import, so the failed master may already have claimed the slots in
+            // the next epoch without this replica's knowledge. Skip that epoch, so that this node wins with a greater
+            // one.
             self.current_epoch = self.current_epoch.next();
         }
         self.current_epoch = self.current_epoch.next();

@@ -26,8 +26,11 @@ impl Machine {
         true
     }
 
-    /// Returns this master's synchronous replicas that may not know the greatest epoch. If the master bumped its epoch
-    /// now, the new epoch could exceed the one in which such a replica is elected.
+    /// Returns this master's synchronous replicas that may not know the greatest epoch.
+    ///
+    /// The master must not bump its epoch to claim imported slots while there are any. A replica derives its election
+    /// epoch from the greatest epoch that it knows, so it could win with a smaller epoch than that of the master it
+    /// replaces.
     pub(super) fn members_behind(&self) -> impl Iterator<Item = NodeIdx> {
         let (awaited, epoch) =
             (self.commit_rule().into_iter().flat_map(|rule| &rule.awaited), self.max_epoch());
@@ -46,8 +49,9 @@ impl Machine {
         if !collides || other.id <= me.id {
             return;
         }
-        // A synchronous master whose lease has expired may already have been replaced. It must keep its epoch, because
-        // a new one could exceed its successor's.
+        // A synchronous master holds a lease from its replicas: their promise not to run for election. Once that lease
+        // has expired, the master may have been replaced without knowing it. It must then keep its epoch, because a new
+        // one could exceed its successor's and win the slots back.
         let may_be_replaced = me.shard != other.shard
             && self
                 .in_sync

@@ -190,8 +190,8 @@ pub enum Action {
     },
     /// Stop replicating and accept writes.
     BecomeMaster,
-    /// Like [`Action::BecomeMaster`], but the dataset may be as outdated as nodes.conf, so a replica with more data may
-    /// take over.
+    /// Stop replicating and accept writes, because this node started as a replica from an outdated nodes.conf and is
+    /// actually a master. The dataset may be just as outdated, so a replica with more data may take over.
     ResumeAsMaster,
     /// Delete all keys, because this replica has left its shard (CLUSTER RESET or CLUSTER REPLICATE NO ONE).
     FlushData,
@@ -204,8 +204,11 @@ pub enum Action {
     /// Delete the keys in these slots, which this node no longer owns.
     DeleteSlotKeys {
         slots: Vec<Slot>,
-        /// The deletion was deferred until this node was confirmed as a master. In that case, the server preserves the
-        /// data files that it loaded at startup, even if clients have written since.
+        /// The deletion was deferred until this node was confirmed as a master.
+        ///
+        /// Before it deletes the keys, the server backs up the data files that it loaded at startup. It normally does
+        /// so only if no client has written since startup. This flag lifts that condition, because clients may have
+        /// written during the wait.
         was_postponed: bool,
     },
     /// Get the new [`RoutingTable`](crate::RoutingTable) with [`Machine::routing`](super::Machine::routing).

@@ -135,9 +135,12 @@ impl Machine {
         node.starting_since_ms.filter(|_| node.is_voter() && self.answered_links(idx).next().is_none())
     }
 
-    /// Flags an unresponsive node as PFAIL. For a master with replicas, this is deferred until the master's lease (this
-    /// node's promise not to vote for those replicas) expires. Flagging it sooner would only lengthen the outage,
-    /// because a FAIL flag stops all shards until the election is over.
+    /// Flags an unresponsive node as PFAIL.
+    ///
+    /// For a master with replicas, this is deferred until the master's lease (this node's promise not to vote for those
+    /// replicas) expires. Flagging it sooner could not speed up the election. It would only lengthen the outage: with
+    /// `cluster-require-full-coverage`, the whole cluster is down from the moment a master is flagged FAIL until it is
+    /// replaced.
     pub(super) fn mark_pfail(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let delays_election =
             !self.nodes[idx].replicas.is_empty() && self.obligations.has_promised(cx.steady_ms, idx);

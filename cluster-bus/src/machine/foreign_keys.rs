@@ -30,7 +30,9 @@ impl Machine {
         foreign
     }
 
-    /// Like [`Machine::account_for_keys`], but runs after a promotion and does not claim unowned slots.
+    /// Checks the slots of the keys that this node holds after its promotion. Returns the slots whose keys will be
+    /// deleted once other masters confirm that they own them. Unlike [`Machine::account_for_keys`], does not claim
+    /// unowned slots.
     pub fn account_for_inherited_keys(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) -> Vec<Slot> {
         // Redis does not tell its replicas which slots it imports, so these keys may be the only copy. Marking their
         // slots as importing keeps them through restarts and failovers, until `cluster fix` moves them.

@@ -49,7 +49,8 @@ impl Machine {
     fn gossip_about(&self, node: &Node) -> GossipEntry {
         let (port, second_port) = self.ports_for_wire(node.address.tcp_port, node.address.tls_port);
         // If the node has been unreachable since before this process started, report the saved time at which contact
-        // was lost. A former master uses that time to work out how long its successor served.
+        // was lost. If that node had replaced a master, the former master uses this time to work out how long its
+        // successor served, and thus whether its own data is recent enough for a failover.
         let missed_ms = node.missed_before_ms.filter(|_| !node.seen_alive);
         GossipEntry {
             node: node.id,
@@ -136,8 +137,9 @@ impl Machine {
         if flags.any(NodeFlags::FAIL) {
             node.fail_ms = cx.now_ms;
         }
-        // A failing node may never report its capabilities, so assume that it supports the re-election of masters. This
-        // is safe, because any vote from that node also reports its real capabilities.
+        // Re-electing a master can require that all known nodes support re-election. A failing node may never report
+        // its capabilities, and would then block it forever, so assume that the node has this support. That is safe,
+        // because any vote from the node also reports its real capabilities.
         node.abilities.knows_reelection = flags.any(NodeFlags::FAILING);
         log(cx, LogLevel::Debug, format!("Learned of node {} at {}", entry.node, address.ip));
         self.nodes.add(node);

@@ -223,7 +223,8 @@ impl Machine {
 
     fn process_role(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let Some(master) = header.master else {
-            // A replica that becomes a master without claiming slots was reset, not promoted. Only Redis and Valkey
+            // A replica that becomes a master without claiming slots was reset, not promoted. Give it a new
+            // `succession` ID, so that it is not mistaken for its former master's successor. Only Redis and Valkey
             // nodes need this check, because a Balas replica takes a new shard ID when it is reset.
             let was_reset = header.balas.is_none()
                 && self.nodes[sender].master.is_some_and(|master| self.nodes[master].is_voter())

@@ -46,9 +46,11 @@ const INTERVAL_PER_VOTER_MS: i64 = 33;
 const MIN_INTERVAL_MS: i64 = 200;
 /// The delay between requests to consecutive voters: one tick.
 const STAGGER_MS: i64 = 100;
-/// Requests use both links once no grant has arrived for the node timeout divided by this value. The delay matters when
-/// a large peer process is slow to exit: with unread requests on both links, its kernel would reset both, instead of
-/// sending the FIN that signals the exit.
+/// Requests use both links once no grant has arrived for the node timeout divided by this value.
+///
+/// Using both links right away would hide a peer's exit, which is detected by a link closing with a FIN. A large
+/// process can be slow to exit, and reads nothing in the meantime. Its kernel then resets every connection that has
+/// unread requests, instead of sending a FIN.
 const BOTH_LINKS_AFTER: i64 = 4;
 
 /// The lease that one peer has granted this node. Times are monotonic; `None` means never.
@@ -260,8 +262,9 @@ impl Machine {
     }
 
     pub(super) fn process_lease_grant(&mut self, cx: &Cx<'_>, voter: NodeIdx, sent_ms: i64, promise_ms: i64) {
-        // Ignore timestamps in the future, which this node cannot have sent, and old promises that a later request may
-        // have shortened.
+        // Ignore timestamps in the future, which this node cannot have sent. Also ignore grants for requests sent
+        // before the node timeout was lowered: later requests carry the lower limit, so the voter may have shortened
+        // its promise since.
         if sent_ms > cx.steady_ms || sent_ms <= self.leases_shortened_ms {
             return;
         }

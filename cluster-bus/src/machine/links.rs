@@ -280,9 +280,11 @@ impl Machine {
         }
     }
 
-    /// Closes the retired links that have expired. A retired incoming link is closed early if its replacement has
-    /// closed: the peer may have opened the replacement to reach a node that previously had this address. In that case,
-    /// the peer is still using the retired link and must be forced to reconnect.
+    /// Closes the retired links that have expired.
+    ///
+    /// A retired incoming link is closed early if its replacement has closed. The peer may have opened that second
+    /// connection to reach another node that used to have this address, and closed it on seeing the wrong ID. The peer
+    /// is then still sending on the retired link, where its messages are ignored, and must be forced to reconnect.
     pub(super) fn close_retired_links(&mut self, cx: &mut Cx<'_>) {
         let LinkTable { by_id, retired, .. } = &mut self.links;
         let nodes = &self.nodes;

@@ -41,7 +41,8 @@ pub(crate) struct ManualFailover {
     pub replica_run: Option<u64>,
     /// On the master: the server has confirmed that all running writes have finished.
     writes_paused: bool,
-    /// On the master: the replica keeps its own data, which is newer than the files that this master loaded at startup.
+    /// On the master: the replica is taking over because this master lost data in a restart. The replica keeps its own,
+    /// newer data instead of catching up with this master.
     is_rescue: bool,
     /// On the replica: the offset that it must process before the election.
     master_offset: Option<u64>,

@@ -289,8 +289,9 @@ impl Machine {
 
     fn set_replication(&mut self, cx: &mut Cx<'_>, facts: ReplicationStatus) {
         self.watch_replication_link(cx, &facts);
-        // Update the cluster state when loading ends, to start the delay before a restarted master may serve. Replicas
-        // do this too, so that a much later promotion does not incur the delay.
+        // A restarted master may serve only after a delay, which is measured from the first cluster state update after
+        // loading. Trigger that update now. Replicas do this too, so that the delay has long passed if they are
+        // promoted later.
         self.todo.update_state |= self.replication.is_starting && !facts.is_starting;
         self.state.has_lacked_data |=
             self.state.is_restarted_master && facts.may_lack_data && !facts.is_starting;

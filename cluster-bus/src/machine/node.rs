@@ -38,7 +38,8 @@ pub(crate) struct Capabilities {
     pub is_valkey: bool,
     pub grants_leases: bool,
     pub knows_idle_links: bool,
-    /// The node supports in-sync sets. `None` before its first message.
+    /// The node supports in-sync sets, which list the electable nodes of a shard with synchronous replication. `None`
+    /// before its first message.
     pub knows_sets: Option<bool>,
     pub knows_reelection: bool,
     /// The node supports the Balas protocol for atomic slot migration.

@@ -209,8 +209,11 @@ impl VoterObligations {
         is_new
     }
 
-    /// Lowers the epoch of the pledge for `winner` to `won_in`. A candidate can win with the votes from an earlier
-    /// request. Its in-sync sets then carry that earlier epoch, and would never release a pledge with a later one.
+    /// Lowers the epoch of the pledge for `winner` to `won_in`.
+    ///
+    /// A candidate may request votes in several epochs, and then win with late votes from an earlier one. A pledge is
+    /// released by an in-sync set with at least the pledge's epoch. The winner's sets carry the epoch in which it won,
+    /// so they would never release a pledge from a later request.
     pub(super) fn settle_pledge(&mut self, winner: NodeId, current_epoch: Epoch, won_in: Epoch) {
         for pledge in &mut self.pledges {
             if pledge.candidate == winner && pledge.epoch <= current_epoch {

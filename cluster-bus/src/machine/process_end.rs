@@ -1,9 +1,9 @@
 //! Detects that a master's process has exited, and decides whether this replica has all of that master's writes.
 //!
 //! The evidence of an exit is the graceful close (FIN) of a *direct* link, one whose ends see the same addresses; see
-//! [`protocol::link`]. A FIN on a single link is enough, because the kernel resets any of the other connections that
-//! have unread data. If the evidence is wrong and the master is still running, it [sees the close
-//! too](super::closed_links) and stops accepting writes before it can be replaced.
+//! [`protocol::link`]. A FIN on a single link must be enough: when a process exits, the kernel resets its connections
+//! that have unread data, so the other links may never see a FIN. If the evidence is wrong and the master is still
+//! running, it [sees the close too](super::closed_links) and stops accepting writes before it can be replaced.
 //!
 //! **Invariant:** this evidence sets no failure flag, and does not change the cluster state. It lets an up-to-date
 //! replica start its election before the node timeout. It also lets other masters vote without waiting for the old
@@ -94,8 +94,10 @@ impl Machine {
         self.note_close(cx, id);
         self.remove_link(id);
         let Some(link) = link.filter(|link| link.is_direct() && !link.is_retired) else { return };
-        // The close counts only if both sides know that the link is direct. The side that opened the link is the last
-        // to find out, so a regular incoming link counts only after the master has used it.
+        // The close counts only if the master also knows that the link is direct. Otherwise, a master that is still
+        // running would not stop accepting writes when it sees the close. The side that opened a link is the last to
+        // learn that it is direct, so a regular incoming link counts only after the master has sent a lease request or
+        // an offset on it.
         let Some(idx) = link.node.filter(|_| link.is_used_by_master || is_idle || !id.is_incoming()) else {
             return;
         };

@@ -39,8 +39,10 @@ pub(super) enum ReelectionReason {
 }
 
 /// Whether a candidate that won unnoticed can be demoted without data loss. This is false for Redis and Valkey, which
-/// accept writes without a lease. A candidate that has not been heard from passes the check, so the voters repeat it in
-/// case the master has just restarted.
+/// accept writes without a lease.
+///
+/// A candidate that this process has never heard from passes the check. A master that has just restarted may therefore
+/// get the wrong answer, so the voters run the check too.
 fn can_step_down(winner: &Node) -> bool {
     winner.abilities.knows_reelection || !winner.seen_alive
 }

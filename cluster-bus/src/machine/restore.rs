@@ -137,9 +137,11 @@ impl Machine {
         }
     }
 
-    /// Restores the commitments that restrict this node's future votes. To be safe, assumes that just before the
-    /// restart, the node cast its unresolved votes and granted every master a lease (a temporary promise not to replace
-    /// it).
+    /// Restores the commitments that restrict this node's future votes: its votes in unfinished elections, and the
+    /// leases that it has granted (temporary promises not to replace a master).
+    ///
+    /// nodes.conf records neither the leases nor the times of the votes. This assumes the worst case: that the node
+    /// cast those votes, and granted every master a lease, just before the restart.
     fn restore_obligations(&mut self, cx: &Cx<'_>, conf: &NodesConf) {
         let epoch = conf.last_vote_epoch;
         let until_ms = cx.steady_ms + self.config.auth_timeout_ms();
@@ -157,7 +159,8 @@ impl Machine {
         }
     }
 
-    /// Restores the in-sync sets. To be safe, assumes that this node granted its master a lease just before the
+    /// Restores the in-sync sets, which list the electable nodes of each synchronous shard. The lease that a
+    /// synchronous replica grants its master is not saved, so this assumes that one was granted just before the
     /// restart.
     fn restore_sets(&mut self, cx: &Cx<'_>, conf: &NodesConf) {
         self.in_sync.sets = conf.in_sync_sets.iter().map(|set| (set.shard, set.clone())).collect();

@@ -167,7 +167,7 @@ impl Machine {
         cx.out.push(Action::BecomeMaster);
     }
 
-    /// Like [`Machine::become_master`], but leaves it to the caller to notify the server.
+    /// Makes this node a master without emitting an action. The caller must tell the server to stop replicating.
     pub(super) fn take_master_role(&mut self) {
         self.set_node_as_master(self.me);
         self.replicates_from = None;

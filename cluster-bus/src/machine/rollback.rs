@@ -13,8 +13,9 @@ use protocol::slot_set::{SlotBitmap, bitmap_slots};
 const RECOVERY_EPOCHS: u64 = 1000;
 
 impl Machine {
-    /// If a known master reports itself as a replica, sends it an UPDATE with the epoch in which it was elected. This
-    /// is harmless if the report was merely a delayed message.
+    /// If a known master reports itself as a replica, sends it an UPDATE with the epoch in which it was elected. The
+    /// node may have restarted from a nodes.conf that predates its promotion. The UPDATE is harmless if the report was
+    /// merely a delayed message.
     pub(super) fn remind_of_election(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let node = &self.nodes[sender];
         if header.master.is_some()

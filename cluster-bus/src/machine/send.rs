@@ -95,8 +95,9 @@ impl Machine {
     ) {
         let Some(entry) = self.links.get(link).filter(|entry| entry.up) else { return };
         // Omit the socket addresses for an unknown peer. With them, the peer would treat a close of this link as
-        // evidence that this process has exited. That is unsafe, because this node does not track closes for unknown
-        // peers.
+        // evidence that this process has exited, and could support an early failover. That is safe only if this node
+        // also records the close and stops relying on that peer to accept writes, which it cannot do for an unknown
+        // peer.
         let peer = entry.node;
         let endpoints = peer.and(entry.endpoints);
         let is_idle = self.is_idle_link(link);

@@ -1,7 +1,8 @@
 //! Distinguishes a master's successor from an unrelated master that has the same shard ID.
 //!
-//! A Redis replica keeps its shard ID after CLUSTER RESET, and can then join as a new master. So the ID alone does not show
-//! that one master has replaced another: they must also have the same [`Node::succession`].
+//! A Redis replica keeps its shard ID after CLUSTER RESET, and can then join as a new master. So the ID alone does not
+//! show that one master has replaced another. They must also have the same [`Node::succession`], a locally tracked ID
+//! that a node inherits from the master that it replicates or replaces.
 //!
 //! Synchronous replication and slot migration identify a shard by its ID. A master that shares its shard ID with an
 //! unrelated master therefore takes a new one.
@@ -34,9 +35,11 @@ impl Machine {
             .map_or(idx, |(master, _)| master)
     }
 
-    /// Rebuilds `Node::succession` after a restart, because nodes.conf does not store it. Only two cases matter:
-    /// masters without slots, and, on a replica, migration peers that may have been replaced since the migration was
-    /// saved.
+    /// Rebuilds `Node::succession` from the shard IDs after a restart, because nodes.conf does not store it.
+    ///
+    /// A master without slots gets the value of the newest slotless master with the same shard ID. On a replica, a
+    /// saved migration may name a peer that has since been replaced, so for such a peer, masters with slots are
+    /// considered too.
     pub(super) fn restore_successions(&mut self, transfers: &[Transfer]) {
         for idx in self.nodes.indices() {
             let may_be_outdated = self.me().is_replica()

@@ -104,7 +104,7 @@ impl Machine {
         if reachable < self.quorum() {
             ok = false;
             // A cluster that is being created has no masters with slots yet. Do not count that as being in a minority,
-            // which would trigger the rejoin delay.
+            // because a master that was in a minority must wait `rejoin_delay_ms` before it serves again.
             if size > 0 || !self.state.is_founder {
                 self.state.in_minority_ms = Some(cx.now_ms);
             }
@@ -140,7 +140,8 @@ impl Machine {
             () if awaits_replicas && self.replication.may_lack_data => {
                 self.config.node_timeout_ms.max(WRITABLE_DELAY_MS)
             }
-            // In a shard without persistence, give running replicas time to make contact.
+            // This master shut down cleanly in a shard without persistence, so only a replica that kept running can
+            // still have the data. Give such replicas time to make contact.
             () if self.replication.is_stopped_cache && self.shard_peers().any(|node| !node.seen_alive) => {
                 WRITABLE_DELAY_MS
             }
@@ -190,7 +191,8 @@ impl Machine {
         self.state.logged_missing = missing;
     }
 
-    /// Whether this master has lost data that its predecessor may have, and the predecessor could still return to
+    /// Whether this restarted master must wait for its predecessor, the master that it replaced shortly before the
+    /// restart. It waits if it may have lost data that the predecessor has, and the predecessor could still return to
     /// compare datasets.
     fn awaits_predecessor(&self) -> bool {
         let may_lack_writes = self.state.is_restarted_master && !self.in_sync.is_confirmed;

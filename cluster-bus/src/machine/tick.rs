@@ -169,8 +169,9 @@ impl Machine {
         let Some(node) = link.node.filter(|_| is_quiet).map(|idx| &self.nodes[idx]) else { return false };
         let lacks_pong =
             node.ping_sent_ms != 0 && cx.now_ms - node.ping_sent_ms > timeout_ms && !link.may_have_backlog();
-        // If the lease is being renewed while this link stays quiet, the link is broken. A peer that reports its socket
-        // addresses sends every renewal on this link, in the direction that Pub/Sub traffic cannot delay.
+        // A peer that has reported its socket addresses sends every lease renewal on this link, and sometimes a copy on
+        // the other link. Pub/Sub traffic cannot delay the renewals here, because nodes publish only on their own
+        // outgoing links. So if the lease is being renewed while this link stays quiet, the link is broken.
         let lacks_grants = link.peer_endpoints.is_some()
             && self.exchanges_leases_with(node)
             && node.lease.supports_at(cx.steady_ms + timeout_ms / 2);

@@ -101,7 +101,8 @@ impl Machine {
     /// evidence that the master's process has exited.
     fn is_early_request(&self, master: NodeIdx, header: &Header<'_>) -> bool {
         let node = &self.nodes[master];
-        // Require write leases: without them, a restarted master would not wait for the result of this election.
+        // The master may restart during the election. If it uses leases, it accepts no writes without the voters'
+        // permission, which they withhold until the election is over. Without leases, it would not wait for the result.
         let has_leases = node.abilities.grants_leases && self.config.grants_leases();
         has_leases && node.process.ended_ms.is_some() && header.balas.is_some_and(|fields| fields.is_early)
     }

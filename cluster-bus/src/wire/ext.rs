@@ -69,8 +69,8 @@ pub enum Extension<'a> {
     Proposal(InSyncSet),
     /// The newest in-sync set that the sender knows for a shard.
     KnownSet(InSyncSet),
-    /// A pledge: an earlier vote that still binds the sender. A candidate that receives the sender's vote also inherits
-    /// the sender's pledges.
+    /// A pledge: the record of an earlier vote that may have elected a new master. A voter sends its pledges along with
+    /// its vote, because the candidate becomes a voter if it wins, and must honor them too.
     VotePledge(VotePledge),
     /// Reports that the sender voted to replace the receiver, and that the candidate should have won by now.
     Overdue(VotePledge),

@@ -81,7 +81,8 @@ pub struct BalasFields {
     pub run_id: u64,
     /// `cluster-replica-priority`.
     pub priority: u32,
-    /// A digest of the link's endpoint addresses as the sender sees them. Set only in heartbeats.
+    /// A digest of the link's endpoint addresses as the sender sees them. The receiver compares it with its own to
+    /// detect a proxy or NAT between the nodes. Set only in heartbeats.
     pub endpoints: Option<EndpointsDigest>,
     /// The sender is a candidate in an election that it can still win.
     pub is_candidate: bool,

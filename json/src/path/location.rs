@@ -54,7 +54,8 @@ impl Location {
     /// Orders locations so that changing one never shifts a later one: children before parents, and higher indices
     /// first.
     ///
-    /// Names are sorted as in Redis, because the order of removals decides the order of the remaining members.
+    /// Names are sorted as in Redis. Removing a member moves the object's last member into the gap, so the order of
+    /// removals decides the order of the remaining members.
     pub fn change_order(&self, other: &Location) -> Ordering {
         let index = |edge: &Value| match edge.view() {
             View::Number(Number::Int(index)) => Some(index as u64),

@@ -211,8 +211,8 @@ impl<'a> PathEvaluator<'a> {
         current: View<'a>,
         accepts: &mut dyn FnMut(&mut Self, View<'_>) -> Result<bool, TooComplex>,
     ) -> Result<bool, TooComplex> {
-        // Charge a step for a `$` term even if it has no values, because it is tried once for each value on the other
-        // side of the comparison.
+        // A `$` term's values are cached, so evaluating it again would otherwise be free if it has none. Charge a step
+        // anyway, because the term is tried once for each value on the other side of the comparison.
         self.work.spend(matches!(term, FilterOperand::Root(..)).into())?;
         let mut first_accepted = |search: &mut Self, values: &[View<'a>]| {
             values

@@ -118,8 +118,8 @@ impl WritePlan {
         are_nested(self.locations.iter().collect())
     }
 
-    /// Returns whether one edited array is nested inside another. The result is then unpredictable, because Valkey may
-    /// move the inner array before changing it.
+    /// Returns whether one edited array is nested inside another. The result is then unpredictable: Valkey keeps raw
+    /// pointers to its matches, and editing the outer array can move the inner array before that is changed.
     fn has_nested_arrays(&self) -> bool {
         are_nested(self.edits.0.iter().map(|(at, _)| at).collect())
     }

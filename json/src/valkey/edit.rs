@@ -45,7 +45,8 @@ impl Edits {
         self.0.is_empty()
     }
 
-    /// Estimates the bytes that the edits allocate and free, as `(added, freed)`. The first edit is not counted.
+    /// Estimates the bytes that the edits allocate and free, as `(added, freed)`. The first edit is not counted,
+    /// because the regular `maxmemory` check before a command already covers it.
     pub fn further_bytes(&self, root: &Value) -> (usize, usize) {
         let (mut added, mut freed) = (0_usize, 0_usize);
         for (location, edit) in self.0.iter().skip(1) {
@@ -66,9 +67,9 @@ impl Edits {
         self.apply_and(root, copies, |_, _, _, _| {});
     }
 
-    /// Like [`Edits::apply`], but also returns commands that reproduce the edits in both Redis and Valkey. Returns
-    /// `None` if the whole document should be replicated instead, because no such commands exist or they would be
-    /// larger.
+    /// Applies the edits, and returns commands that reproduce them in both Redis and Valkey. Returns `None` if the
+    /// whole document should be replicated instead, because no such commands exist or they would be larger than the
+    /// document.
     pub fn apply_for_effects(self, root: &mut Value, copies: CopyMode) -> Option<Vec<ReplicatedCommand>> {
         let (mut all, mut bytes) = (Some(Vec::new()), 0);
         self.apply_and(root, copies, |root, location, edit, keeps_order| {

@@ -73,7 +73,8 @@ pub enum Error {
     PathTooDeep,
     #[error("ERROR Cannot insert a member into a non-object value")]
     MemberOfNonObject,
-    /// The write has an undefined result in Valkey. Occurs only when replaying a write that Valkey logged.
+    /// The write has an undefined result in Valkey. Occurs only when replaying a write from Valkey's AOF or replication
+    /// stream.
     #[error(
         "ERR the result of this write in Valkey is undefined, because it moves an array that it also changes"
     )]

@@ -51,7 +51,7 @@ impl<'a> Parser<'a> {
         self.rest = self.rest.trim_start_matches(' ');
     }
 
-    /// Like [`Parser::eat`], but also skips spaces before and after the token.
+    /// Consumes `token` if it is next, and returns whether it was. Skips spaces before and after it.
     fn eat_spaced(&mut self, token: &str) -> bool {
         self.skip_spaces();
         let is_next = self.eat(token);

@@ -10,7 +10,7 @@ use crate::value::{MAX_DEPTH, Number, Operator, Value, View};
 use std::ops::Range;
 
 /// The magnitude below which a whole floating-point sum becomes an integer. Valkey formats results with 17 significant
-/// digits, so smaller whole numbers have no exponent.
+/// digits, so it prints smaller whole numbers without an exponent, and they read back as integers.
 const PLAIN_DIGITS_LIMIT: f64 = 1e17;
 /// 2 to the power of 63.
 const INTEGER_LIMIT: f64 = -(i64::MIN as f64);

@@ -157,7 +157,8 @@ impl<'a> Iterator for Elements<'a> {
 impl ExactSizeIterator for Elements<'_> {}
 
 impl Value {
-    /// Creates an array by moving the values out of `items`, which is left holding nulls or numbers.
+    /// Creates an array by moving the values out of `items`, leaving nulls behind. Numbers that go into a packed leaf
+    /// are copied instead.
     pub fn array(items: &mut [Value]) -> Value {
         let kind = PackedType::of(items);
         match items.len() {

@@ -5,8 +5,8 @@ use super::wide::WideObject;
 use super::{Node, Value, array};
 use triomphe::Arc;
 
-/// Strings and name lists up to this size stay shared in a deep copy, because loading a document usually shares them
-/// too.
+/// Strings and name lists up to this size stay shared in a deep copy. A deep copy should use as much memory as a
+/// reloaded document, and loading usually shares such short values by interning them.
 const MAX_SHARED_BYTES: usize = 64;
 
 /// Decides which blocks [`Value::defragment`] moves, and when it stops.

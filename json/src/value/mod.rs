@@ -56,7 +56,8 @@ enum Node {
     /// A short array, or one leaf of a long array. The first field is the element count, and the rest of the block is
     /// spare capacity.
     Items(u8, ContainerSize, Block<(), Value>),
-    /// Like `Items`, but stores numbers of a single type as raw bytes.
+    /// A short array, or one leaf of a long array, that stores numbers of a single type as raw bytes. The second field
+    /// is the element count.
     Packed(packed::PackedType, u16, Block<(), u8>),
     /// A branch node in the tree that represents a long array.
     Branch(ContainerSize, Arc<Vec<array::BranchChild>>),

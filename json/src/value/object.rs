@@ -101,8 +101,8 @@ impl<'a> Iterator for Members<'a> {
 }
 
 impl Value {
-    /// Creates an object from encoded [`ShapeBuilder`], moving the values out of `values` and leaving nulls behind. If a name
-    /// is repeated, the last value wins.
+    /// Creates an object from `names`, as encoded by [`ShapeBuilder`], and `values`. Moves the values out, leaving
+    /// nulls behind. If a name is repeated, the last value wins.
     pub(crate) fn object(names: &[u8], values: &mut [Value]) -> Value {
         if values.is_empty() {
             return Value::EMPTY_OBJECT;

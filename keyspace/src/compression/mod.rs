@@ -112,8 +112,8 @@ impl Compression {
         }
         let candidate = Arc::new(Codec::new(Dictionary::new(content)?));
         candidate.set_skipped(skipped);
-        // Adopt the candidate only if the codec has not been reset in the meantime: a dictionary trained before a flush
-        // could retain fragments of the flushed values.
+        // FLUSHALL resets the codec, so that no fragments of the flushed values survive in the dictionary. Adopt the
+        // candidate only if the codec is still `current`, because the candidate may have been trained on those values.
         let is_stored = Arc::ptr_eq(&self.codec.compare_and_swap(current, candidate.clone()), current);
         current.free_encoders();
         is_stored.then(|| RecompressionPass::with_trial(current.clone(), candidate))

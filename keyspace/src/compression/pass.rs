@@ -1,8 +1,8 @@
 //! An incremental pass over all keys that recompresses each string with the current dictionary.
 //!
-//! Recompression is invisible to clients, so it triggers no snapshot copy, log entry or notification. A pass keeps only
-//! a cursor between steps, so any command may run in between. A key that the pass misses keeps its old dictionary
-//! alive.
+//! Recompression is invisible to clients, so it does not count as a write: no old value is preserved for a running
+//! snapshot, nothing is propagated to the AOF or replicas, and no notification is sent. A pass keeps only a cursor
+//! between steps, so any command may run in between. A key that the pass misses keeps its old dictionary alive.
 //!
 //! A sample can favor the wrong dictionary, so each new dictionary starts with a *trial*. The first pass recompresses
 //! only the strings that would not grow, and records how much the rest would grow. If the total size would increase,

@@ -25,7 +25,9 @@ const FIRST_STRINGS: usize = 4000;
 /// once they total [`KEPT_BYTES`].
 const NEW_LAYOUT_DIVISOR: usize = 8;
 const KEPT_BYTES: usize = FIRST_BYTES + 4 * DICTIONARY_BYTES;
-/// The offset in a string beyond which the start of a full-size dictionary falls outside LZ4's 64 KB window.
+/// The offset in a string up to which all of a full-size dictionary is usable. LZ4 treats the dictionary as if it
+/// preceded the string, and can refer back only 64 KB, so beyond this offset the start of the dictionary is out of
+/// reach.
 const FULL_REACH_BYTES: u32 = (64 * 1024 - DICTIONARY_BYTES) as u32;
 /// Minimum number of grams in a piece, as a guard against hash collisions. A collision can make one rare gram look
 /// frequent, but seldom several in a row.
@@ -143,8 +145,8 @@ impl Trainer {
     fn count_kept(&self, pace: &mut dyn FnMut(usize)) -> GramCounts {
         let cells = (self.kept_bytes.min(FIRST_BYTES) / 2).max(1 << 12).next_power_of_two();
         let memory_bytes = self.memory_bytes() + cells * size_of::<GramCount>();
-        // Report the table's size before allocating it: unreported memory counts toward `maxmemory` and could cause
-        // evictions.
+        // The server exempts the memory reported through `pace` from `maxmemory`. Report the table's size before
+        // allocating it, so that the allocation cannot cause evictions.
         pace(memory_bytes);
         let (by_hash, shift) = (vec![GramCount::default(); cells], u64::BITS - cells.ilog2());
         let mut counts = GramCounts { by_hash, shift, strings: 0, used_cells: 0, frequent_cells: 0 };

@@ -63,8 +63,9 @@ impl Compression {
         }
     }
 
-    /// Returns a counter that changes whenever the results of earlier dictionary training become obsolete. Its values
-    /// are unique across keyspaces.
+    /// Returns a counter that changes when compression is switched on or off, or the dictionary is discarded or set
+    /// explicitly. A dictionary whose training began in another generation is obsolete. Generations are unique across
+    /// keyspaces.
     pub fn generation(&self) -> u64 {
         self.generation.load(Relaxed)
     }
@@ -126,7 +127,8 @@ impl Compression {
         stored.unwrap_or_else(|store| store(value))
     }
 
-    /// Returns the entry's string if it is a candidate for [`Compression::convert`].
+    /// Returns the entry's string if [`Compression::convert`] should try to compress it: the string has an eligible
+    /// length, and is not already compressed with the current dictionary.
     pub(crate) fn unconverted<'e>(&self, entry: &'e Entry) -> Option<StringRef<'e>> {
         let string = entry.compressible()?;
         let codec = self.codec.load();

@@ -60,7 +60,8 @@ pub enum OldValue {
 struct SlotExtras {
     side: Option<Box<SideTables>>,
     incremental_save: Option<Box<IncrementalSave>>,
-    /// Like `incremental_save`, but for a snapshot of this slot alone.
+    /// The progress of a snapshot of this slot alone, for slot migration. It is independent of `incremental_save`,
+    /// which belongs to a snapshot of the whole keyspace.
     single_slot_save: Option<Box<IncrementalSave>>,
     /// An index of the table regions that contain expiring keys. Used only if such keys are rare.
     expiring: Option<Box<expiring::ExpiryBitmap>>,
@@ -132,13 +133,13 @@ impl SlotData {
         Some(EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras })
     }
 
-    /// See [`Table::bucket_address`].
+    /// Returns the address of the bucket for `hash`, for prefetching.
     #[inline]
     pub(crate) fn bucket_address(&self, hash: u64) -> Option<Address> {
         self.table.bucket_address(hash)
     }
 
-    /// See [`Table::address_after_bucket`].
+    /// Returns the address that a lookup of `hash` reads after the bucket, for prefetching.
     #[inline]
     pub(crate) fn address_after_bucket(&self, hash: u64) -> Option<Address> {
         self.table.address_after_bucket(hash, Entry::address)
@@ -244,7 +245,8 @@ impl SlotData {
         self.get_for(key, KeyChangeKind::Expiry).map(|mut entry| entry.set_expire(at_ms)).is_some()
     }
 
-    /// See [`Table::scan`].
+    /// Visits the keys of the bucket at `cursor`, and returns the next cursor, or 0 at the end. See [`Table::scan`] for
+    /// the guarantees.
     #[inline]
     pub fn scan<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a Entry)) -> u64 {
         self.table.scan(cursor, visit)
@@ -526,7 +528,7 @@ impl SlotData {
         self.extras.get_or_insert_default().single_slot_save = Some(Box::new(save));
     }
 
-    /// Like [`SlotData::step_incremental_save`], for the snapshot of this slot alone.
+    /// Saves the next batch of keys for the snapshot of this slot alone. Returns true if none are left to save.
     pub(crate) fn step_single_slot_save(&mut self, portion: StepLimit) -> bool {
         let Some(extras) = &mut self.extras else { return true };
         extras.single_slot_save.take_if(|save| save.step(&self.table, portion));
@@ -569,7 +571,8 @@ impl SlotData {
 /// Defragmentation support. Moving a key in memory does not change its contents, so a running snapshot need not save it
 /// first.
 impl SlotData {
-    /// See [`Table::defragment`].
+    /// Defragments the last few of the buckets `0..left`, and calls `visit` for their entries. Returns the number of
+    /// buckets still to visit.
     pub(crate) fn defragment_table(
         &mut self,
         left: usize,
@@ -611,47 +614,49 @@ pub struct EntryMut<'a> {
 }
 
 impl<'a> EntryMut<'a> {
-    /// See [`Entry::set_value`].
+    /// Replaces the value, and keeps the expiry and LRU/LFU data.
     pub fn set_value(&mut self, value: NewValue<'_>) {
         note_module(self.extras, module_of(&value));
         self.entry.set_value(value);
     }
 
-    /// See [`Entry::replace`].
+    /// Replaces the value and expiry, and keeps the LRU/LFU data.
     pub fn replace(&mut self, value: NewValue<'_>, expire_at_ms: Option<i64>) {
         self.count_expire(expire_at_ms);
         note_module(self.extras, module_of(&value));
         self.entry.replace(value, expire_at_ms);
     }
 
-    /// See [`Entry::set_expire`].
+    /// Sets the expiry in milliseconds since the Unix epoch, or removes it.
     pub fn set_expire(&mut self, at_ms: Option<i64>) {
         self.count_expire(at_ms);
         self.entry.set_expire(at_ms);
     }
 
-    /// See [`Entry::set_access`].
+    /// Sets the key's LRU/LFU data.
     #[inline]
     pub fn set_access(&mut self, access: u32) {
         self.entry.set_access(access);
     }
 
-    /// See [`Entry::string_mut`].
+    /// Calls `edit` to modify a string as a `Vec`. Returns `None` if the value is not a string.
     pub fn string_mut<R>(&mut self, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Option<R> {
         self.entry.string_mut(edit)
     }
 
-    /// See [`Entry::edit_string`].
+    /// Calls `edit` to modify the bytes in `range` of a string, first padding it with zeros if it is too short. Returns
+    /// `None` if the value is not a string.
     pub fn edit_string<R>(&mut self, range: Range<usize>, edit: impl FnOnce(&mut [u8]) -> R) -> Option<R> {
         self.entry.edit_string(range, edit)
     }
 
-    /// See [`Entry::append`].
+    /// Appends to a string. Returns `None` if the value is not a string.
     pub fn append(&mut self, more: &[u8]) -> Option<()> {
         self.entry.append(more)
     }
 
-    /// See [`Entry::settle_string`].
+    /// Merges some pending changes into a long string that was modified while shared, for example with a snapshot.
+    /// Returns true if it made progress and more changes remain.
     pub fn settle_string(&mut self) -> bool {
         self.entry.settle_string()
     }
@@ -661,14 +666,15 @@ impl<'a> EntryMut<'a> {
         compression.convert(self.entry);
     }
 
-    /// See [`Entry::object_mut`].
+    /// Returns mutable access to the object, or `None` if the value is stored inline. An object with other owners is
+    /// copied first. The caller must not change its type.
     #[inline]
     pub fn into_object_mut(self) -> Option<&'a mut Object> {
         self.entry.object_mut()
     }
 
-    /// See [`Entry::collection_mut`]. For hashes and sets, use [`EntryMut::into_timed_mut`] instead, which maintains
-    /// the index of field expiries.
+    /// Returns mutable access to the collection, if the value is a `T`. For hashes and sets, use
+    /// [`EntryMut::into_timed_mut`] instead, which maintains the index of field expiries.
     #[inline]
     pub fn into_collection_mut<T: TypedValue>(self) -> Option<RefMut<'a, T>> {
         self.entry.collection_mut()

@@ -73,7 +73,8 @@ pub struct SnapshotState {
     epoch: AtomicU32,
     last: AtomicU32,
     saver: RwLock<Option<Arc<dyn SlotSaver>>>,
-    /// Set when SWAPDB moves slots, possibly into a database that the walk has already passed.
+    /// Set when SWAPDB runs during a snapshot. It may have moved unsaved keys into a database that the walk has already
+    /// passed, so the walk must go over all databases again.
     has_swapped: AtomicBool,
 }
 
@@ -177,7 +178,8 @@ impl Keyspace {
         let used = || self.dbs().iter().filter(|db| db.used_cell(slot).is_some());
         let guards: Vec<_> = used().map(|db| db.try_lock_for(slot, TIMEOUT)).collect::<Option<_>>()?;
         let moment = at_moment();
-        // Give up if a command has since started using the slot in another database, where it is not locked.
+        // A database allocates a slot's lock on first use, and only the existing locks were taken above. If another has
+        // appeared since, a command may have written to the slot in that database, so give up.
         if used().count() != guards.len() {
             return None;
         }
@@ -226,7 +228,8 @@ impl SnapshotState {
         }
     }
 
-    /// Records a swap of two slots. Must be called while both are still locked.
+    /// Records that SWAPDB has swapped a slot between two databases, so that the walk checks all databases again. Must
+    /// be called while the slot is still locked in both.
     pub(crate) fn note_swap(&self) {
         if self.running().is_some() {
             self.has_swapped.store(true, SeqCst);

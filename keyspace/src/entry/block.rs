@@ -13,7 +13,8 @@
 //!          └───────┴────────┴──────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The size of the block follows from the flags and lengths, so no capacity is stored.
+//! The 25 *access bits* hold the key's LRU or LFU data. The size of the block follows from the flags and lengths, so no
+//! capacity is stored.
 //!
 //! **Invariant:** apart from its [`EXPIRES`] tag bit, the pointer was returned by `alloc` for the layout that the
 //! header describes, and every field in that layout is initialized.
@@ -47,8 +48,9 @@ const WIDE: u8 = 4;
 const OBJECT: u8 = 8;
 /// The upper four flag bits hold the tag of an inline value.
 const TAG_SHIFT: u32 = 4;
-/// The tag of a compressed string. The caller must [retain](Compressed::retain) the string before storing it, and the
-/// block releases it.
+/// The tag of a compressed string. Each stored string holds a reference to its compression dictionary. The caller must
+/// [add that reference](Compressed::retain) before storing the string, and the block releases it when the string is
+/// overwritten or freed.
 pub(super) const COMPRESSED: u8 = 7;
 
 pub(super) struct Block(NonNull<u8>);

@@ -44,8 +44,8 @@ impl EvictableKeys<'_> {
         (keys > 0).then_some(EvictableKeys { db, keys, key_counts, only_expiring })
     }
 
-    /// Returns the slots and in-slot ranks of `count` consecutive keys, starting at rank `skipped` and wrapping around
-    /// at the end.
+    /// Locates `count` consecutive keys that follow the first `skipped` keys, wrapping around at the end. Yields each
+    /// slot that they occupy, with the range of key indices within that slot.
     fn places(self, skipped: usize, mut count: usize) -> impl Iterator<Item = (Slot, Range<usize>)> {
         let mut next = self.key_counts.locate_key(skipped);
         std::iter::from_fn(move || {
@@ -75,8 +75,8 @@ impl SampleCursor {
         SampleCursor { position: rng.u64(..) }
     }
 
-    /// Calls `visit` for about `wanted` keys, or for every key if the population is smaller. For `gives_up`, see
-    /// [`Db::lock_unless`].
+    /// Calls `visit` for about `wanted` keys, or for every key if the population is smaller. Polls `gives_up` while
+    /// waiting for a slot lock, and stops waiting if it returns true.
     pub(super) fn sample(
         &mut self,
         population: EvictableKeys<'_>,

@@ -20,8 +20,9 @@ use std::ops::Range;
 
 /// The header value of an empty string. Smaller values denote integers.
 const EMPTY_STRING: u64 = 9;
-/// Chunks up to this size are rounded up to the allocator's size classes. Larger chunks are not, so the pages at the
-/// end of their allocation are never touched and use no physical memory.
+/// Capacities up to this size are rounded up to the allocator's size class, to use the whole allocation. Larger
+/// capacities are not: a chunk writes to both ends of its buffer, so rounding up would touch pages that otherwise use
+/// no physical memory.
 const ROUNDED_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Default, Debug)]

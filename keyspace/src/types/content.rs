@@ -1,7 +1,7 @@
 //! Enumerates the items in a value, regardless of its encoding, for DEBUG DIGEST and `balas diff` to hash.
 //!
-//! Hashing is left to the callers, because their needs differ. DEBUG DIGEST must match Redis, whereas `balas diff`
-//! needs an additive hash, so that it can process a value in parts and subtract expired fields.
+//! Hashing is left to the callers, because their needs differ. DEBUG DIGEST must match Redis. `balas diff` instead sums
+//! the hashes of individual items, so that it can process a value in parts and subtract expired fields.
 
 use super::ExpiringFields;
 use super::hash::Field;

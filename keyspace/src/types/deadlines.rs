@@ -10,8 +10,9 @@ use crate::hash::hash;
 /// An item's expiry time, and the hash bits that locate its bucket. Several items can have equal `Deadline`s, though
 /// this is rare.
 ///
-/// Deadlines in the same millisecond are ordered by their *high* hash bits, whereas the low bits select the bucket. As
-/// items expire, the remaining ones therefore stay evenly spread over the buckets.
+/// Deadlines in the same millisecond sort by `hash`, so its high bits determine the order in which items are removed,
+/// whereas its low bits select the bucket. When many items expire together, the remaining ones therefore stay evenly
+/// spread over the buckets.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(C, packed(4))]
 pub(crate) struct Deadline {
@@ -103,7 +104,7 @@ impl Deadlines {
         2 * self.0.node_count()
     }
 
-    /// See [`OrderedMap::defragment`].
+    /// Moves the index's nodes out of sparsely used memory pages.
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         self.0.defragment(defragmenter);
     }

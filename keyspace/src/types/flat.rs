@@ -81,7 +81,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         FlatRecords { bytes: fitted.into() }
     }
 
-    /// Returns whether [`listpack::is_ambiguous`] is true for any element.
+    /// Returns whether any element has a length for which Redis versions disagree on the listpack encoding. See
+    /// [`listpack::is_ambiguous`].
     pub fn has_ambiguous_element(&self) -> bool {
         self.bytes.len() > listpack::AMBIGUOUS_LEN_MIN && self.iter().flatten().any(listpack::is_ambiguous)
     }

@@ -39,7 +39,8 @@ impl std::error::Error for Corrupt {}
 /// Compresses `input` and appends the result to `out`. If the result is longer than `most_bytes`, returns false and
 /// leaves `out` unchanged.
 pub fn compress(input: &[u8], most_bytes: usize, out: &mut Vec<u8>) -> bool {
-    // Short inputs use small tables, because clearing a large one would take longer than the compression.
+    // The compressor finds matches through a hash table, which must be zeroed for each call. Use a small table for a
+    // short input, where zeroing a large one would take longer than the compression.
     match input.len() {
         0..=0xFE => compress_with(&mut [0u8; 1 << 8], 0, input, most_bytes, out),
         0xFF..=0x7FF => compress_with(&mut [0u16; 1 << 9], 0, input, most_bytes, out),
@@ -98,7 +99,8 @@ fn compress_with<I: OptionalIndex, const N: usize>(
     let place_of = |bytes: u32| (bytes.wrapping_mul(0x9E37_79B1) >> shift) as usize;
     let start = out.len();
     let (mut at, mut literals_from) = (0, 0);
-    // Skip ahead faster as consecutive misses accumulate.
+    // Count the consecutive positions without a match. The step size grows with this count, so that incompressible data
+    // is skipped quickly.
     let mut misses = 0;
     while at + MIN_COPY < input.len() && at < u32::MAX as usize {
         let next = three_bytes(input, at);

@@ -35,7 +35,7 @@ impl Type {
         with_type!(self, T => T::NAME)
     }
 
-    /// See [`ValueType::MODULE`].
+    /// Returns the module that provides this type in Redis, or `None` for a core type.
     #[inline]
     pub const fn module(self) -> Option<Module> {
         with_type!(self, T => T::MODULE)

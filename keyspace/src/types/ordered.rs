@@ -249,8 +249,8 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
             InsertOutcome::Replaced(old) => return Some(old),
             InsertOutcome::Added => {}
             InsertOutcome::Split(mut right) => {
-                // Drop the new leaf's spare capacity: in a map this small, it would be a large share of the total
-                // memory.
+                // A split at the end preallocates a full-size right node. If the root was a leaf, the map now has only
+                // two leaves, and that spare capacity would be about half of its memory, so free it.
                 if let Node::Leaf(items) = &mut right {
                     items.shrink_to_fit();
                 }
@@ -376,8 +376,9 @@ fn insert_or_split<T>(node: &mut Vec<T>, place: usize, new: T) -> Option<Vec<T>>
         return None;
     }
     if place == WIDTH {
-        // IDs and timestamps usually arrive in ascending order, so keep the left node full and preallocate the right
-        // one.
+        // The new item goes at the very end. Keys such as stream IDs and timestamps usually arrive in ascending order,
+        // so an even split would leave the left node half empty forever. Keep it full instead, and preallocate the
+        // right node for the keys to come.
         let mut right = Vec::with_capacity(WIDTH);
         right.push(new);
         return Some(right);

@@ -268,7 +268,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         self.allocated_bytes + self.buckets.memory_bytes()
     }
 
-    /// See [`crate::Object::unshared_bytes`].
+    /// Returns the memory usage in bytes, excluding segments and blocks shared with a clone of the table.
     pub(crate) fn unshared_bytes(&self) -> usize {
         self.buckets
             .unshared_bytes(|bucket| bucket.as_ref().map_or(0, |block| counted(block.unshared_bytes())))
@@ -330,7 +330,9 @@ impl<const PARTS: usize> PackedTable<PARTS> {
             Some(found) => block.with_replaced(found, parts),
             None => block.with(tag_of(hash), parts),
         };
-        // If the updated record is alone in its bucket, splitting would not make its next update any faster.
+        // The size limit exists so that an update does not copy many other records along with its own. Ignore that
+        // limit when updating a record that is alone in its bucket: splitting would not make its next update any
+        // faster.
         let is_alone = found.is_some() && block.tags.len() == 1;
         self.put(index, Some(changed));
         self.len += usize::from(found.is_none());
@@ -390,8 +392,8 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         true
     }
 
-    /// Merges buckets while the table is sparse. The number of merges is proportional to the bytes that the last change
-    /// freed.
+    /// Merges buckets while the table is sparse. The loop needs no limit: the table was not sparse before the last
+    /// change, so the number of merges is proportional to the bytes that the change freed.
     fn shrink(&mut self) {
         while let buckets @ 2.. = self.bucket_count()
             && self.len < buckets * MAX_RECORDS / MIN_SHARE
@@ -422,7 +424,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         ScanRange { start, end: (start & !(width - 1)) + width }
     }
 
-    /// Visits the records in a span.
+    /// Visits the records in a *span*, a range of scan positions.
     ///
     /// Requires: the span does not extend beyond the one that [`PackedTable::span`] returns for its start.
     pub(super) fn scan_span(&self, ScanRange { start, end }: ScanRange, mut visit: impl FnMut([&[u8]; PARTS])) {
@@ -458,8 +460,8 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         if buckets == 0 {
             return None;
         }
-        // Rejection sampling: treat each bucket as having this capacity, which few exceed, and retry if the chosen
-        // position is empty.
+        // Picking a bucket and then one of its records would favor records in small buckets. Instead, treat every
+        // bucket as having this many places, which few exceed, and retry if the chosen place is empty.
         let usual_places = (4 + 4 * self.len / buckets).min(2 * MAX_RECORDS);
         for _ in 0..TRIES {
             let block = BucketView::of(self.bucket(rng.usize(..buckets)));
@@ -580,7 +582,8 @@ impl<const PARTS: usize> PackedTable<PARTS> {
             return;
         }
         let (staying, moving) = match staying.is_empty() {
-            // Reuse the block instead of copying it, because it can be large and shared with a snapshot.
+            // Every record moves, so hand the existing block to the new bucket. Rebuilding it would copy a possibly
+            // large block, and double its memory if a snapshot still holds the original.
             true => (None, self.bucket(count - half).clone()),
             false => (BucketView::build(&staying), BucketView::build(&moving)),
         };

@@ -19,7 +19,9 @@ const TRY: &[u8] = b"redis.pcall(unpack(ARGV))";
 /// success.
 const EITHER: &[u8] =
     b"local n=ARGV[1]+1 if type(redis.pcall(unpack(ARGV,2,n)))=='table' then redis.pcall(unpack(ARGV,n+1)) end";
-/// A script that replays a duplicate IDMP message. It creates the IDMP record first, so that XADD cannot add an entry.
+/// A script that increments a stream's count of duplicate idempotent (`XADD ... IDMP`) messages by sending a message
+/// again. It first records the message as already seen, so that XADD counts it as a duplicate instead of adding an
+/// entry.
 const REPEAT: &[u8] = b"if redis.pcall('XIDMPRECORD',KEYS[1],unpack(ARGV)).ok then \
     redis.pcall('XADD',KEYS[1],'IDMP',ARGV[1],ARGV[2],'*','','') end";
 
@@ -45,7 +47,8 @@ pub fn merge_catalog(catalog: &[u8]) -> [&[u8]; 5] {
     [b"EVAL", TRY, b"0", MERGE_CATALOG, catalog]
 }
 
-/// Returns the command that marks a restore as unfinished with `note`, or as finished if `note` is `None`.
+/// Returns the command that marks a backup restore as unfinished and stores its metadata, `note`. If `note` is `None`,
+/// the command marks the restore as finished.
 pub fn restore_note(note: Option<&[u8]>) -> Vec<&[u8]> {
     let subcommand = if note.is_some() { b"SET" } else { b"END" };
     [&b"EVAL"[..], TRY, b"0", b"RESTORE-STATE", subcommand].into_iter().chain(note).collect()

@@ -354,7 +354,8 @@ impl<S: Storage> AofWriter<S> {
             self.checksum = self.checksum.with_base(self.new_base);
             self.is_waiting = false;
         }
-        // Poison the writer if the increment was renamed, but no manifest lists it.
+        // If the switch failed after renaming the temporary increment, writes would go to a file that the manifest may
+        // not list, and that a retry would not find under its temporary name. Poison the writer in that case.
         self.is_poisoned |= self.is_waiting && !switch.is_waiting;
     }
 

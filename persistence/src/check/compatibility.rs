@@ -26,8 +26,9 @@ pub(super) struct Incompatibilities {
     features: Vec<(&'static Feature, Vec<u8>)>,
     /// The name of the first function library that uses Valkey's `server` global, which Redis lacks.
     valkey_library: Option<Vec<u8>>,
-    /// The key of the first stream with an ambiguous listpack element. Server versions disagree on how to encode such
-    /// an element's back length, so no encoding works for all of them.
+    /// The key of the first stream with an ambiguous listpack element. Each element ends with its own length (the
+    /// backlen). For a few element sizes, server versions encode that length differently, so no encoding works for all
+    /// of them.
     ambiguous_stream: Option<Vec<u8>>,
     /// The search index definitions in the dump, which only Balas loads.
     indexes: Catalog,

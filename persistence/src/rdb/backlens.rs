@@ -40,8 +40,8 @@ pub fn backlens_in_payload(payload: &[u8]) -> Option<BacklenEncoding> {
     backlens_in(kind, || ChecksumReader::with_buffer(value, value.len().min(AMBIGUOUS_LEN_MIN))).ok()?
 }
 
-/// Like [`backlens_in_payload`], for a value without its type byte. Decompresses only listpacks long enough to contain
-/// an ambiguous element.
+/// Returns the backlen format of a serialized value of type `kind`, if it has ambiguous elements. `open` must return a
+/// reader positioned after the type byte. Only listpacks long enough to contain an ambiguous element are decompressed.
 pub(super) fn backlens_in<R: Read>(
     kind: u8,
     open: impl FnOnce() -> ChecksumReader<R>,

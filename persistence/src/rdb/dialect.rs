@@ -23,7 +23,8 @@ pub enum Dialect {
     Valkey8,
     /// Valkey 9.1.
     Valkey9,
-    /// Valkey 9.0, which differs from 9.1 only in its [backlens](Dialect::backlens).
+    /// Valkey 9.0, which differs from 9.1 only in how it encodes the trailing lengths ([backlens](Dialect::backlens))
+    /// of some listpack elements.
     Valkey90,
     Valkey92,
 }

@@ -90,7 +90,8 @@ pub fn expanded_bytes(payload: &[u8]) -> u64 {
         return input.len().ok().filter(|&len| len <= BITMAP_BYTES_MAX).unwrap_or(0);
     }
     let mut walk = ValueWalker::new(&mut input, &mut copy, 0);
-    // Ignore errors: decoding will fail at the same point, after allocating only the strings counted so far.
+    // The walk adds up the string sizes. Ignore its errors: decoding a corrupt value fails at the same point, so the
+    // partial total still covers the strings that decoding would allocate.
     let _ = walk.value(kind::MODULE_2, Dialect::Redis70);
     walk.bytes
 }

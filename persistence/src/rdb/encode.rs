@@ -23,8 +23,8 @@ const MAX_LEN_BYTES: usize = 9;
 /// The length of the longest decimal text of a 32-bit integer.
 const MAX_I32_TEXT: usize = 11;
 
-/// Which access data to save with each entry, depending on `maxmemory-policy`. `now_ms` is the time of the snapshot; a
-/// key accessed during the save can have a later access time.
+/// Which eviction metadata (LRU idle time or LFU counter) to save with each entry, depending on `maxmemory-policy`.
+/// `now_ms` is the time of the snapshot; a key accessed during the save can have a later access time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AccessEncoding {
     None,
@@ -67,7 +67,8 @@ impl Encoder {
         Encoder { options, backlens: None }
     }
 
-    /// Overrides the backlen format, for a reader that is newer than the dialect.
+    /// Overrides the backlen format. A server can load files in older dialects, but expects its own backlen format in
+    /// them, so use this when writing an older dialect for a newer server.
     pub fn with_backlens(self, backlens: BacklenEncoding) -> Self {
         Encoder { backlens: Some(backlens), ..self }
     }
@@ -80,13 +81,13 @@ impl Encoder {
         &self.options
     }
 
-    /// Appends the expire time, access data, type, key and value of an entry.
+    /// Appends the expire time, LRU/LFU data, type, key and value of an entry.
     pub fn entry(&self, out: &mut Vec<u8>, entry: &Entry) {
         self.parts(out, entry.key(), entry.expire_at_ms(), entry.access(), entry.value());
     }
 
-    /// Like [`Encoder::entry`], but takes the entry's fields separately, so that it can run after the slot lock has
-    /// been released.
+    /// Appends an entry, given its fields instead of a borrowed `Entry`, so that encoding can run after the lock on the
+    /// key's slot has been released. `access` is the entry's LRU/LFU data.
     pub fn parts(
         &self,
         out: &mut Vec<u8>,
@@ -173,7 +174,8 @@ impl Encoder {
         self.blob(out, bytes);
     }
 
-    /// Like [`Encoder::string`], for strings that can be very long.
+    /// Appends a string that can be very long. Unlike [`Encoder::string`], it compresses in blocks and flushes `out` as
+    /// it goes.
     pub(super) fn long_string(&self, out: &mut StreamingBuffer<'_, '_>, bytes: &[u8]) {
         if bytes.len() <= LZF_BLOCK_BYTES {
             return self.string(out, bytes);
@@ -181,7 +183,7 @@ impl Encoder {
         self.string_of_parts(out, bytes.len(), std::iter::once(bytes));
     }
 
-    /// Like [`Encoder::long_string`], for a string of `len` bytes that is split across `parts`.
+    /// Appends the concatenation of `parts`, `len` bytes in total, as one string. Flushes `out` as it goes.
     pub(super) fn string_of_parts(
         &self,
         out: &mut StreamingBuffer<'_, '_>,

@@ -66,7 +66,7 @@ pub mod kind {
     pub const HASH_LISTPACK_EX_PRE_GA: u8 = 23;
     pub const HASH_METADATA: u8 = 24;
     pub const HASH_LISTPACK_EX: u8 = 25;
-    /// Redis 8.6: a stream with IDMP state.
+    /// Redis 8.6: a stream with deduplication records for idempotent XADD (IDMP state).
     pub const STREAM_LISTPACKS_4: u8 = 26;
     /// Redis 8.8: a stream with IDMP state and entries released by XNACK.
     pub const STREAM_LISTPACKS_5: u8 = 27;
@@ -204,5 +204,5 @@ pub const FOOTER_BYTES: usize = 10;
 /// The AUX field that holds the `value-compression` dictionary.
 pub const DICTIONARY_FIELD: &[u8] = b"balas-dictionary";
 
-/// The AUX field that describes an unfinished restore. Only `balas restore` interprets its contents.
+/// The AUX field that describes an unfinished restore from a backup. Only `balas restore` interprets its contents.
 pub const RESTORE_FIELD: &[u8] = b"balas-restore";

@@ -151,8 +151,9 @@ impl RawEncoding {
         Decoder { input, limits, dialect: self.dialect, templates }.value(self.form.kind)
     }
 
-    /// Decodes a value incrementally, as far as its encoding allows. The supplement is either passed in, or follows the
-    /// value as in a DUMP payload.
+    /// Decodes a value incrementally, as far as its encoding allows, and passes each part to `take`. A stream's
+    /// supplement (extra state that only Balas reads) is read from the bytes after the value if it is there, as in a
+    /// DUMP payload, and from `supplement` otherwise.
     ///
     /// Requires: the encoding [is supported](RawEncoding::is_supported).
     pub fn read_parts(

@@ -170,8 +170,8 @@ impl RawEncoding {
         if self.value_type() != Some(Type::Stream) {
             return self.decode(&part, &[]);
         }
-        // Make the nodes decodable as a complete stream by appending the minimal trailer of the oldest stream encoding:
-        // a length (ignored), a last ID, and zero groups.
+        // A stream's items are its listpack nodes, but the decoder also expects the metadata that follows them. Append
+        // the minimal metadata of the oldest stream encoding: a length (ignored), a last ID, and zero groups.
         [0, u64::MAX, u64::MAX, 0].into_iter().for_each(|number| put_len(&mut part, number));
         RawEncoding { form: RdbType { kind: kind::STREAM_LISTPACKS, ..self.form }, ..self }.decode(&part, &[])
     }
@@ -273,7 +273,7 @@ impl RawEncoding {
         1 + value_len + (supplement_len + FOOTER_BYTES) as u64
     }
 
-    /// Like [`RawEncoding::append_payload`], for a value that is not in memory.
+    /// Writes the RESTORE payload for an encoded value, streaming it from `value` instead of holding it in memory.
     pub fn write_payload(
         self,
         out: &mut dyn Write,

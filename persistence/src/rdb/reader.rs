@@ -190,7 +190,7 @@ pub struct Reader<'r> {
 pub(super) struct KeyAttributes {
     pub expire_at_ms: Option<i64>,
     pub usage: AccessInfo,
-    /// The AUX field with extra state for the value.
+    /// The contents of the `balas-stream` AUX field: value state that the file's RDB version cannot represent.
     pub supplement: Option<Vec<u8>>,
 }
 

@@ -40,8 +40,8 @@ pub enum ScanMode<'r> {
     Skipping,
     /// Decode large values during the scan, so that [`RawKey::check`] can report the result.
     Checking,
-    /// Take the metadata of large values from this list, which an earlier scan recorded in file order. The input must
-    /// omit the bytes of those values.
+    /// Rescan a file without reading its large values. The caller must cut the bytes of those values out of the input.
+    /// The scanner takes their metadata from this list, which an earlier scan recorded in file order.
     Without(&'r [LargeValueInfo]),
 }
 
@@ -114,13 +114,14 @@ impl RawKey<'_> {
 #[derive(Clone, Copy)]
 pub enum ValueBody<'s> {
     Small(&'s [u8]),
-    /// A large collection, which [`raw_parts`](crate::rebuild::raw_parts) can read.
+    /// A large collection. It is not buffered: use [`raw_parts`](crate::rebuild::raw_parts) to reread it from the file
+    /// in parts.
     Parts,
     /// A large stream, which `raw_parts` can also read. Its nodes end at the file offset `tail_at`.
     Stream {
         tail_at: u64,
     },
-    /// Any other large value.
+    /// A large value that cannot be split into parts.
     Whole,
 }
 
@@ -200,8 +201,8 @@ impl<'r> Scanner<'r> {
         Ok((is_large.then_some(ValueBody::Whole), bytes))
     }
 
-    /// Like [`Scanner::walk_whole`], but reads the value item by item. For a large value, `self.value` buffers only the
-    /// items that have not been validated yet.
+    /// Reads a collection item by item. Returns its body (`None` for a small value) and its size. For a large value,
+    /// `self.value` buffers only the items that have not been validated yet.
     fn walk_items(
         &mut self,
         form: RawEncoding,

@@ -15,7 +15,8 @@ impl<R: Read> ChecksumReader<R> {
         match kind {
             kind::MODULE_2 => self.skip_module_value().map(|()| true),
             kind::MODULE_PRE_GA => Ok(false),
-            // Nothing is left to skip: the bitmap decoder has already consumed the whole value.
+            // Nothing is left to skip: the bitmap decoder consumes the whole value before it reports the bitmap as
+            // unsupported (too long).
             kind::BITMAP => Ok(true),
             _ => ValueWalker::new(self, &mut Vec::new(), 0).value(kind, dialect).map(|()| true),
         }

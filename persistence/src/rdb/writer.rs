@@ -20,8 +20,9 @@ pub struct ReplicationInfo {
     pub stream_db: i64,
 }
 
-/// The AUX field that identifies an AOF base as written by Balas, in a release that tags logged JSON writes with the
-/// [rules](protocol::json_rules) they ran under.
+/// The AUX field that identifies an AOF base as written by a Balas release that marks its JSON writes. Redis and Valkey
+/// interpret some JSON commands differently, and a write's [mark](protocol::json_rules) says whose semantics to replay
+/// it with.
 pub(crate) const JSON_FIELD: &str = "balas-json";
 
 /// The state of the server when it saves a file.

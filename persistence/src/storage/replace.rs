@@ -38,8 +38,9 @@ impl TemporaryFile {
         self.replace_if(target, || Ok(()))
     }
 
-    /// Like [`TemporaryFile::replace`], but calls `claim` after syncing the file, and holds the returned guard during
-    /// the rename. If `claim` fails, `target` is left unchanged.
+    /// Replaces `target` unless the caller cancels at the last moment. `claim` is called after the file is synced. If
+    /// it fails, `target` is left unchanged. Otherwise, its result (such as a lock guard) is held during the rename,
+    /// and the directory is then synced.
     pub fn replace_if<G>(self, target: &Path, claim: impl FnOnce() -> io::Result<G>) -> io::Result<()> {
         self.file.sync_all()?;
         claim().and_then(|_claim| self.rename(target))?;

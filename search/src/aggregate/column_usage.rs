@@ -1,4 +1,6 @@
-//! Determines where the pipeline first uses each column, so that columns can be loaded as late as possible.
+//! Determines where an FT.AGGREGATE pipeline first uses each column, so that columns can be loaded from their keys as
+//! late as possible. A pipeline consists of *stages*. Each runs its APPLY and FILTER *steps*, and then sorts, limits or
+//! groups the rows.
 
 use super::stage::{Stage, TerminalStep, Step};
 use std::collections::BTreeSet;
@@ -7,9 +9,10 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FirstUse {
     pub stage: usize,
-    /// The index of a step in the first stage. A shard loads the column just before running that step. It is either
-    /// step 0 or a step right after a FILTER, because deferring a load costs another key lookup, which pays off only if
-    /// rows may be dropped in between.
+    /// The index of the step in the first stage before which a shard loads the column.
+    ///
+    /// Deferring a load costs another key lookup, which pays off only if rows may be dropped first. This is therefore
+    /// either 0 or the step right after a FILTER.
     pub step: usize,
 }
 
@@ -24,7 +27,8 @@ pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) 
             let (Step::Apply(expression, _) | Step::Filter(expression)) = step;
             note(&expression.columns(), now);
             match step {
-                // APPLY's target column counts as a use, because loading it later would overwrite the result.
+                // Treat APPLY's target column as used here. If the column were loaded from the key after this step, the
+                // loaded value would overwrite APPLY's result.
                 Step::Apply(_, column) => note(&[*column], now),
                 Step::Filter(_) if now.stage == 0 => now.step = at + 1,
                 Step::Filter(_) => {}

@@ -60,8 +60,8 @@ pub(super) struct ColumnSources {
     pub from_index: Vec<(usize, IndexSource)>,
     /// The columns to read from the key, sorted by their first use in the pipeline.
     pub from_key: Vec<KeyColumn>,
-    /// The indexed fields that the whole pipeline reads. If the aggregation queries the shards in two rounds, this set
-    /// includes the fields of both rounds.
+    /// The indexed fields that the whole pipeline reads. An aggregation may query the shards twice, first to select
+    /// documents and then to load them. This set covers both requests.
     pub fields: FieldSet,
     pub has_score: bool,
     /// For FT.HYBRID, each key's text score, vector score, combined score and rank.
@@ -153,8 +153,10 @@ impl RowLoader<'_> {
         run_steps(&self.steps[done..], row, self.deadline)
     }
 
-    /// Reads the inputs in `next` from the key, and returns `Continue` if the key is unchanged. If it has changed,
-    /// rebuilds the whole row and returns `Break` with the final result for [`RowLoader::fill`]. A deleted key yields
+    /// Reads the inputs in `next` from the key. Returns `Continue` if the key is unchanged since it matched.
+    ///
+    /// If the key may have changed, the columns filled so far may be stale, so this rebuilds the whole row with all of
+    /// `wanted` and reruns the steps. It then returns `Break` with whether to keep the row. A deleted key yields
     /// `Break(false)`.
     fn fill_from_key(
         &self,
@@ -179,8 +181,9 @@ impl RowLoader<'_> {
         ))
     }
 
-    /// Like [`RowLoader::read_index`], but for `later`, a newer version of the document. Returns false if that version
-    /// does not match the query.
+    /// Fills the columns that normally come from the index, using `later`, a newer version of the document. If a
+    /// relevant field has changed, reruns the query on a temporary index that holds only this version. Returns false if
+    /// it no longer matches.
     fn read_later(&self, row: &mut [Value], found: &MatchedDoc, later: Document) -> Result<bool, Error> {
         let key = found.key(self.index);
         let fields = &self.inputs.fields;

@@ -1,8 +1,8 @@
 //! FT.AGGREGATE and FT.HYBRID.
 //!
 //! ```text
-//!  on each shard                          on the client's node
-//!  matches ─▶ inputs ─▶ first stage ─▶ Rows ─▶ merge ─▶ other stages ─▶ Table ─▶ reply
+//!  on each shard                                   on the client's node
+//!  matches ─▶ inputs ─▶ first stage ─▶ RowQueue ─▶ merge ─▶ other stages ─▶ ResultTable ─▶ reply
 //! ```
 //!
 //! A *stage* is any number of APPLY and FILTER steps, followed by one GROUPBY, SORTBY or LIMIT. An aggregation may

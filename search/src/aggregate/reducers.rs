@@ -98,7 +98,8 @@ impl Reducer {
         }
     }
 
-    /// Adds a row to a group's state. Returns the work units to charge to the deadline.
+    /// Adds a row to a group's state. Returns the cost in work units, which the caller counts to decide when to check
+    /// for a timeout.
     #[inline]
     pub(super) fn add(&self, state: &mut ReducerState, row: &[Value], rng: &mut Rng) -> usize {
         use Reducer::*;

@@ -84,8 +84,10 @@ impl Aggregation {
         (is_sorted && has_late_input).then_some(RoundPlan { selecting: loading, loading: 0 })
     }
 
-    /// Restricts the aggregation to the work of the given `round`. Each row gets an extra column: in the first round it
-    /// holds the reference, and in the second, the reference's index in the `_LOAD` list.
+    /// Restricts the aggregation to the work that `round` does for the first `stages` stages.
+    ///
+    /// Each row gets an extra column. In the first round, it holds the reference. In the second, it holds the
+    /// reference's index in the `_LOAD` list, so that rows from different shards can be put back in the selected order.
     pub(super) fn narrow(&mut self, stages: usize, round: Round) {
         let width = self.stages[0].width;
         let stages = stages.min(self.selections().len());

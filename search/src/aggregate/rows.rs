@@ -127,7 +127,7 @@ fn read_value(input: &mut Reader<'_>, depth_left: usize) -> Option<Value> {
     })
 }
 
-/// Returns the cost of copying `values`, in deadline work units.
+/// Returns the cost of copying `values`, in the work units that a `Deadline` counts between timeout checks.
 pub(super) fn work(values: &[Value]) -> usize {
     1 + values.iter().map(Value::memory_bytes).sum::<usize>() / BYTES_PER_WORK
 }

@@ -19,8 +19,11 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// The minimum number of extra rows that a sort keeps, to replace rows whose documents change before they are loaded.
-/// Larger indexes get more spares, because more documents change during a longer sort.
+/// The minimum number of rows that a sort keeps beyond its limit.
+///
+/// The top rows are fully loaded only after the sort. By then, concurrent writes may have deleted or changed some of
+/// their documents, and spare rows take their place. Larger indexes get more spares, because more documents change
+/// during a longer sort.
 const SPARE_ROWS: usize = 16;
 const DOCUMENTS_PER_SPARE_ROW: usize = 1024;
 /// If the spare rows run out, the sort is repeated with its row limit multiplied by this factor.

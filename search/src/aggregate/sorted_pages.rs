@@ -38,8 +38,9 @@ impl Aggregation {
         let applies = Vec::from_iter(self.stages.iter().flat_map(|stage| &stage.steps).filter_map(|step| {
             if let Step::Apply(expression, column) = step { Some((expression, *column)) } else { None }
         }));
-        // The cursor stores only the final value of each kept column. Restore that value in place of the last APPLY
-        // that writes the column, so that the preceding steps still see the intermediate values.
+        // Several APPLY steps may write the same kept column, but the cursor stores only its final value. Late steps in
+        // between need the intermediate values, so rerun the earlier writes, and substitute the stored value only for
+        // the last one.
         let last_applies =
             BTreeMap::from_iter(applies.iter().enumerate().map(|(at, &(_, column))| (column, at)));
         let kept = column_usage::for_selection(&self.stages);

@@ -151,8 +151,9 @@ impl Definition {
         if !Definition::parse(&arguments).is_ok_and(|parsed| parsed.fields == altered.fields) {
             return Err(Error::AmbiguousField(cursor.0[0].into()));
         }
-        // A new field can make FILTER accept keys that it used to reject. A TEMPORARY index must not delete those keys
-        // when it expires, so add SKIPINITIALSCAN (see `deletes_only_written_keys`).
+        // A new field can change what a name in FILTER refers to, so the filter may start to accept existing keys that
+        // it used to reject. A TEMPORARY index deletes its keys when it expires, but must spare those. Add
+        // SKIPINITIALSCAN, which limits the deletion to newly written keys (see `deletes_only_written_keys`).
         let may_widen = self.rules.filter.is_some() && self.rules.inputs != altered.rules.inputs;
         if may_widen && self.idle_max_ms.is_some() && !self.skips_initial_scan {
             altered.arguments.insert(1, b"SKIPINITIALSCAN".into());
@@ -206,8 +207,10 @@ impl Definition {
     }
 
     /// Returns whether this is a TEMPORARY index that, when it expires, must delete only the keys written since it was
-    /// created. Deleting every indexed key would be wrong, because a later scan also indexes the preexisting keys that
-    /// SKIPINITIALSCAN skipped.
+    /// created.
+    ///
+    /// SKIPINITIALSCAN leaves preexisting keys out of the index, so they must survive its expiry. Rebuilding the index,
+    /// for example after a restart, adds those keys too, so deleting every indexed key would be wrong.
     pub fn deletes_only_written_keys(&self) -> bool {
         self.idle_max_ms.is_some() && self.skips_initial_scan
     }

@@ -14,7 +14,8 @@ use functions::Function;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// The number of bytes read or written per [`Deadline`] work unit.
+/// The number of bytes read or written that count as one unit of work. A [`Deadline`] counts these units to decide when
+/// to check for a timeout.
 pub const BYTES_PER_WORK: usize = 64;
 const TOO_LARGE: Error =
     Error::Limit { what: "bytes in the values of an expression", limit: limits::EXPRESSION_BYTES };
@@ -27,7 +28,7 @@ pub enum UnresolvedName<'a> {
     MatchedTerms,
 }
 
-/// What a [`UnresolvedName`] resolves to.
+/// What an [`UnresolvedName`] resolves to.
 pub enum Operand {
     /// An index into the row.
     Column(usize),

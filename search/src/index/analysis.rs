@@ -33,7 +33,8 @@ pub(super) enum AnalyzedValue {
         segment: Segment,
         sort_text: Option<SmallBytes>,
     },
-    /// The numbers, and the [rounding error](expression::Value::rest) of the first one.
+    /// The field's numbers as doubles. If the first is an integer too large for a double, the second member holds its
+    /// [rounding error](expression::Value::rest), so that the exact value can be recovered.
     Numbers(Vec<f64>, Option<i16>),
     /// The field's distinct vectors.
     Vectors(Vec<Vector>),

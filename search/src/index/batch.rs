@@ -21,7 +21,8 @@ const FILTER_STEP: usize = 256;
 pub(super) struct DocBatch<'a> {
     /// Sorted and not empty. Callbacks identify a document by its index in this slice.
     pub docs: &'a [DocId],
-    /// The estimated number of matches in the whole index, extrapolated from this batch.
+    /// The estimated number of matches in the whole index, extrapolated from the fraction of IDs that match within this
+    /// batch's ID range.
     density: usize,
     /// Maps IDs to indexes in `docs`. Each entry covers 32 IDs, starting at the first document, and holds a membership
     /// bitmask and the index just past its last member.

@@ -76,8 +76,9 @@ impl Index {
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<bool, Error> {
         let fields = request.fields(&self.definition);
-        // The text of a SORTBY field that is not SORTABLE is read from the keyspace, possibly from a version between
-        // the indexed one and `later`. It must therefore be refreshed even if `later` agrees with the index.
+        // The index holds only a prefix of a text field that is not SORTABLE, so sorting by such a field reads the full
+        // text from the key. The key may have changed before that read and changed back since. Refresh such a sort
+        // value even if `later` agrees with the index.
         let is_stored = |field: usize| !self.definition.fields[field].is_sortable;
         let has_stored_text = matches!((&hit.sort_value, request.sort_key), (SortValue::Text(_), Some(SortKey::Field(field))) if is_stored(field));
         if !has_stored_text && self.is_current(hit.key(), later, &fields) {

@@ -62,7 +62,8 @@ pub(super) struct FieldIndex {
     sort_text_bytes: usize,
     /// NUMERIC values, or GEO coordinates encoded as GEOADD scores.
     pub numbers: DocValues<f64>,
-    /// The rounding error of a document's first number, if it is a large integer. Only aggregations use this.
+    /// If a document's first number is an integer too large for a double, its exact value minus the double in
+    /// `numbers`. Only aggregations use this, to recover the exact integer.
     pub rests: Slab<i16>,
     /// The documents sorted by number (one entry per distinct number) or by sort text, then by insertion order.
     order: SortedList<KeyedId>,
@@ -184,8 +185,8 @@ impl FieldIndex {
         }
     }
 
-    /// Replaces a document's vectors. An unchanged vector keeps its HNSW node, even though it is removed and added
-    /// again.
+    /// Replaces a document's vectors by removing the old ones and adding the new ones. Graph updates are deferred, so a
+    /// vector that is removed and immediately added again keeps its HNSW node.
     fn set_vectors(&mut self, doc: DocId, new: Vec<Vector>) {
         let Some(vectors) = &mut self.vectors else { return };
         self.vector_ids.of(doc).iter().for_each(|&id| vectors.remove(doc, id));

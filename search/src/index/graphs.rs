@@ -28,9 +28,9 @@ impl Index {
         self.graphs().flat_map(|(_, name, vectors)| vectors.save(name))
     }
 
-    /// Restores this index's graphs from `parts`, which holds the saved chunks of all indexes. Restoring is slow, so
-    /// installation is a separate step: call the returned closure with the index, which may have changed in the
-    /// meantime.
+    /// Restores this index's graphs from `parts`, which holds the saved chunks of all indexes. Returns a closure that
+    /// installs the graphs. The slow decoding thus needs only read access, and the index may change before it is passed
+    /// to the closure.
     pub fn restore_graphs(&self, parts: &[Vec<u8>]) -> impl FnOnce(&mut Index) + use<> {
         let restored = Vec::from_iter(
             self.graphs().filter_map(|(at, name, vectors)| Some((at, vectors.restore(name, parts)?))),

@@ -72,8 +72,9 @@ impl<'a> RunningSearch<'a> {
         Ok(RunningSearch { cx, request, plan, is_scored, neighbors, is_visible })
     }
 
-    /// Runs the plan. Required range conditions that cover at least `wide` values are not evaluated, but returned with
-    /// the candidates.
+    /// Runs the plan, deferring any range condition that every match must satisfy and that covers at least `wide`
+    /// indexed values. Such conditions are costly to evaluate in full, so they are returned for the caller to test on
+    /// just the candidates that it visits.
     pub(super) fn candidates(&mut self, wide: usize) -> Result<Candidates<'a>, Error> {
         let ranges = self.plan.take_ranges(wide);
         let detail = if self.is_scored { MatchDetail::Scores } else { MatchDetail::None };

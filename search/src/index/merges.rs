@@ -1,12 +1,14 @@
-//! Schedules the segment merges of an index.
+//! Schedules segment merges. Each field's inverted index consists of *segments*, and indexing a document adds a small
+//! one. Merging combines segments and drops the entries of removed documents.
 
 use super::Index;
 use crate::inverted::Merge;
 use std::sync::Arc;
 
-/// A new merge preempts the running merge if the running merge is at least this many times larger. Preemption keeps new
-/// segments from piling up behind a long merge, and the factor keeps the total memory usage close to that of the
-/// largest merge.
+/// A new merge preempts the running merge if the running merge is at least this many times larger.
+///
+/// Preemption keeps new segments from piling up behind a long merge. Suspended merges keep their memory, but each is
+/// this many times larger than the next, so the total stays close to that of the largest merge.
 const PREEMPTION_FACTOR: usize = 4;
 
 /// The merges in progress. Only one instance may exist per index.

@@ -231,7 +231,8 @@ impl Index {
         self.columns.get(field).map_or(SortValue::Missing, |column| column.sort_value(doc))
     }
 
-    /// Returns the rounding error of [`Index::sort_value`], if the value is a large integer.
+    /// If the field's value is an integer too large for a double, returns its exact value minus the rounded
+    /// [`Index::sort_value`].
     #[inline]
     pub(crate) fn rest(&self, doc: DocId, field: usize) -> Option<i16> {
         self.columns.get(field)?.rests.get(doc).copied()

@@ -96,9 +96,11 @@ impl KnnSearch<'_> {
         if candidates.docs.len() < few {
             return Ok(None);
         }
-        // The timeout error can be dropped here, because the graph search soon checks the deadline itself.
+        // This callback cannot return an error, so on a timeout it only rejects the document. The timeout is not lost:
+        // the graph search soon checks the deadline itself.
         let accepts = |doc| deadline.spend(1 + candidates.ranges.len()).is_ok() && self.accepts(doc);
-        // Limit the search: the filter may reject most candidates, or match nothing near the query vector.
+        // If the filter matches few documents near the query vector, the search could traverse most of the graph. Cap
+        // its work, so that it gives up and falls back to brute force instead.
         let found = vectors.approximate(&knn.to.vector, width, Some((&accepts, 2 * few)), deadline)?;
         deadline.spend(usize::MAX).map(|()| found)
     }

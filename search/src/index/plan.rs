@@ -45,8 +45,10 @@ pub(super) struct Plan<'a> {
     pub size: usize,
     /// The number of posting lists in this subtree.
     pub lists: usize,
-    /// The documents that match this node, or `None` if its posting lists need no filtering. A document can appear in
-    /// those lists without matching the node, in which case the node must not contribute to its positions or score.
+    /// The documents that match this node. Only these may get positions or a score from the node's posting lists.
+    ///
+    /// For example, in `(a b) | c`, a document with only `a` and `c` matches the query and appears in `a`'s posting
+    /// list, but `a` must not add to its score. `None` if no such filtering is needed.
     pub matches: Option<DocSet>,
     /// The query leaf from which this node was built.
     pub condition: Option<&'a Node>,

@@ -122,8 +122,8 @@ impl<'a> Planner<'a, '_> {
         let mut lists = Vec::new();
         let before = self.expansions;
         fields.expand(Some(pattern), self.cx.deadline, |_, found| {
-            // Skip terms that occur only in removed documents. Otherwise, the result would depend on when segments are
-            // merged.
+            // A term that occurs only in removed documents stays in the index until its segment is merged. Do not count
+            // such terms toward `max_expansions`, or the result would depend on the timing of merges.
             let is_unused = || found.queried().all(|own| own.list.docs().next().is_none());
             if self.max_expansions.is_some_and(|max| self.expansions - before >= max || is_unused()) {
                 return Ok(());

@@ -26,7 +26,8 @@ pub(super) struct DocTable {
     /// The documents sorted by lookup code, then by key.
     by_key: SortedList<(u32, DocId)>,
     pub lengths: DocLengths,
-    /// The documents sorted by weighted word count, then by insertion order. The query `*` returns them in this order.
+    /// The documents sorted by weighted word count, then by insertion order. The query `*` returns them in this order,
+    /// because BM25 scores shorter documents higher.
     pub by_length: SortedList<DocId>,
     /// Document scores that differ from the index's default.
     pub scores: Slab<f64>,

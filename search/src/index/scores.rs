@@ -12,10 +12,12 @@ pub(super) struct BatchScorer<'a> {
     cx: SearchContext<'a>,
     scorer: &'a Scorer,
     pub mean_length: f64,
-    /// The weighted word count of each document. Like `totals` and `seen_at`, this is indexed by position in the batch.
+    /// Each document's word count, with every word weighted by its field's WEIGHT. Like `totals` and `seen_at`, this is
+    /// indexed by position in the batch.
     lengths: Vec<f64>,
     totals: Vec<f64>,
-    /// Scratch space for [`BatchScorer::combine`]: the position of each document's merged summand.
+    /// Scratch space for [`BatchScorer::combine`]: for each document, the entry of `summands` that its partial scores
+    /// are merged into.
     seen_at: Vec<u32>,
     /// The partial scores appended by plan nodes, each paired with its document's index in the batch.
     summands: Vec<(u32, f64)>,
@@ -118,8 +120,9 @@ impl<'a> BatchScorer<'a> {
                 self.combine(start, &both);
             }
         }
-        // Partial scores that are only added can wait for the final sum. If this node or the scorer takes a maximum,
-        // they must be combined now.
+        // A document may still have several entries in `summands`, which `of` would add up at the end. That is wrong
+        // for a pattern's expansions and for an OR under DISMAX, where only the best alternative counts, so combine the
+        // entries now.
         if matches!(plan.step, PlanOp::Expansions) || *self.scorer == Scorer::DisMax {
             self.combine(start, both);
         }

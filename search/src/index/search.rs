@@ -155,8 +155,10 @@ impl<'a> RunningSearch<'a> {
                 first_of(&mut sorted)
             };
         }
-        // `by_length` has the requested order if shorter documents always score higher. It also does if no document has
-        // text, because then all lengths and scores are equal.
+        // `by_length` lists the documents by word count, then in insertion order. That is the requested order in two
+        // cases:
+        // - Scoring was skipped because no document has text, so all lengths and scores are equal.
+        // - The query is `*` and all documents have the same SCORE, so BM25STD ranks shorter documents higher.
         let prefers_short = !self.is_scored
             || matches!((&self.plan.step, &request.scorer), (PlanOp::All, Scorer::Bm25Std))
                 && index.records.scores.len() == 0
@@ -234,7 +236,8 @@ impl<'a> RunningSearch<'a> {
             }
             Ok::<_, Error>(())
         })?;
-        // Force a deadline check, because `stored` may have skipped a key after the timeout.
+        // After a timeout, `stored` may have skipped keys, leaving their hits sorted only by prefix. Force a deadline
+        // check, so that the search fails instead of returning them in the wrong order.
         self.cx.deadline.spend(usize::MAX).map(|()| top.into_sorted())
     }
 }

@@ -6,7 +6,8 @@ use crate::slab::Slab;
 /// The gap in word positions between consecutive strings of a JSON array, as in Redis.
 pub(super) const GAP: u32 = 100;
 const _: () = assert!(crate::limits::WORDS * GAP < 1 << 31, "a position in a posting list has 31 bits");
-/// The length of the prefix that is stored for a string that is not SORTABLE.
+/// The number of leading bytes that the index stores of a string that is not SORTABLE. They let SORTBY rule out most
+/// matches without reading the full strings from the keyspace.
 pub(super) const START_BYTES: usize = 7;
 
 /// A string's hash and first bytes.

@@ -92,8 +92,8 @@ pub(super) fn find_phrase(
 ) -> Result<(), Error> {
     let Some(first) = words.first() else { return Ok(()) };
     for lists in first.lists.chunk_by(|a, b| a.field == b.field).filter(|lists| lists[0].is_queried) {
-        // For each document: the number of words matched so far, and the range of `starts` that holds its candidate
-        // positions.
+        // For each document: the number of words matched so far, and the range of `starts` that holds the word
+        // positions at which the phrase may begin.
         let mut rows = vec![(0, 0..0); batch.docs.len()];
         let mut starts = Vec::new();
         for own in lists {

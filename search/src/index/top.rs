@@ -15,7 +15,8 @@ impl<T, C: Fn(&T, &T) -> Ordering> TopN<T, C> {
         TopN { len, compare, items: Vec::new(), has_cutoff: false }
     }
 
-    /// Returns the cutoff. Items that sort after it are discarded.
+    /// Returns an item that at least N items are known to beat or equal, if there is one yet. Items that sort after it
+    /// cannot be in the top N, and are discarded.
     #[inline]
     pub(super) fn cutoff(&self) -> Option<&T> {
         self.has_cutoff.then(|| &self.items[self.len - 1])

@@ -17,7 +17,8 @@ use tantivy_bitpacker::{BitPacker, BitUnpacker};
 const BLOCK_LEN: usize = 64;
 /// The number of bits that encode an array's bit width. Five are enough because all values are below 2^31.
 const WIDTH_BITS: u32 = 5;
-/// A list also gets a bitmap if that costs at most this many bits per document.
+/// A list with several blocks also stores its document IDs as a bitmap, which speeds up unions, if the bitmap costs at
+/// most this many bits per document.
 const BITMAP_BITS: usize = 24;
 /// The document ID of an exhausted cursor.
 pub(super) const END: DocId = DocId::MAX;
@@ -131,7 +132,8 @@ pub(crate) struct PostingList<'a> {
     bytes: &'a [u8],
     /// The number of documents, including removed ones.
     pub len: usize,
-    /// The segment's live documents, or `None` if none has been removed.
+    /// The documents that have not been removed from the segment that contains this list. `None` if none has been
+    /// removed.
     live: Option<&'a DocSet>,
 }
 

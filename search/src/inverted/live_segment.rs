@@ -10,7 +10,10 @@ const WASTE_DIVISOR: usize = 8;
 /// The fixed overhead of a [`LiveSegment`], including allocation headers.
 const PART_BYTES: usize = 176;
 
-/// A segment and its live documents. A document's *weight* is the size of a segment that holds only that document.
+/// A segment and its live documents.
+///
+/// To estimate how much of the segment removed documents occupy, each document has a *weight*: the size in bytes of a
+/// segment that holds only that document.
 #[derive(Clone)]
 pub(super) struct LiveSegment {
     pub segment: CowArc<Segment>,

@@ -115,7 +115,8 @@ fn interleave(cursors: &mut [(PostingList<'_>, Cursor<'_>)], out: &mut PostingLi
         if lowest == END {
             return;
         }
-        // Ties need no deduplication: a document that appears in several lists is live in at most one.
+        // An ID can appear in several lists, because updating a document leaves its old entries in place. It is live in
+        // at most one list, so the `is_live` check also removes duplicates.
         let (list, cursor) = &mut cursors[first];
         cursor.for_each_below(second.max(lowest + 1), |doc, cursor| {
             if list.is_live(doc) {

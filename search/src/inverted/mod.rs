@@ -108,8 +108,10 @@ impl InvertedIndex {
         }
     }
 
-    /// Returns a due merge of at most `max_bytes`, skipping segments that `running` merges use. A merge of several
-    /// segments is also limited to `join_bytes`.
+    /// Returns the next merge to run, if any. It either joins several segments, or rewrites one that has too many
+    /// removed documents. Segments in use by the `running` merges are skipped.
+    ///
+    /// The total input size is limited to `max_bytes`, and also to `join_bytes` if there are several inputs.
     pub(crate) fn next_merge<'m>(
         &self,
         max_bytes: usize,

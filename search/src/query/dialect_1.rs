@@ -29,8 +29,11 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses clauses separated by `|`. Inside a field modifier, stops before `| @other`: nested modifiers intersect,
-    /// so that clause could never match.
+    /// Parses clauses separated by `|`.
+    ///
+    /// If the clauses follow a field modifier (`are_of_field`), stops before `| @other`, so that `@a:x | @b:y` is not
+    /// read as `@a:(x | @b:y)`. Nested modifiers search only the fields that they have in common, so `y` could never
+    /// match there.
     pub(super) fn alternatives(&mut self, are_of_field: bool) -> ParseResult {
         let mut parts = Vec::new();
         loop {

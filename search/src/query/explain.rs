@@ -177,8 +177,11 @@ impl Printer<'_> {
     }
 }
 
-/// Returns a range bound and its comparison operator for display. Ranges are stored with inclusive bounds, so this
-/// picks whichever prints shorter: the stored value (`inside`) with `<=`, or the adjacent double (`outside`) with `<`.
+/// Returns a range bound and its comparison operator for display.
+///
+/// The parser stores an exclusive bound such as `(5` as the adjacent double, inclusive. To recover the form that the
+/// user wrote, this picks whichever prints shorter: the stored value (`inside`) with `<=`, or the next double beyond it
+/// (`outside`) with `<`.
 fn bound(inside: f64, outside: f64) -> (f64, &'static str) {
     if outside.to_string().len() < inside.to_string().len() { (outside + 0.0, "<") } else { (inside, "<=") }
 }

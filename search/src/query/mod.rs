@@ -136,7 +136,8 @@ impl Node {
             _ => *texts |= self.text_fields().unwrap_or(0),
         }
         self.parts().iter().for_each(|part| part.add_fields(others, texts));
-        // Word positions continue across TEXT fields, so the lengths of earlier fields also affect the match.
+        // SLOP and INORDER compare word positions, which are numbered consecutively across a document's TEXT fields. A
+        // position thus depends on the lengths of all earlier TEXT fields, so include those fields too.
         if let Node::Near { .. } = self {
             *texts |= TextFieldMask::MAX.checked_shr(texts.leading_zeros()).unwrap_or(0);
         }

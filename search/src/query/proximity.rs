@@ -39,7 +39,8 @@ fn fit_in_order(mut parts: Vec<&[u32]>, width: usize) -> bool {
     false
 }
 
-/// Like [`fit_in_order`], but the parts may occur in any order. They must not all match at the same position.
+/// Whether the parts occur in any order, with the last at most `width` positions after the first. They must not all
+/// match at the same position.
 fn fit(mut parts: Vec<&[u32]>, width: usize) -> bool {
     let mut last = parts.iter().fold(0, |last, part| part[0].max(last));
     // If several parts are at the same position, advance the one whose next occurrence is earliest.

@@ -40,7 +40,8 @@ impl<'a> Parser<'a> {
                 "BATCHES" => knn.is_exact = false,
                 _ => return Err(Error::Value("HYBRID_POLICY", value.into())),
             },
-            // Ignored: the graph is searched once, with the filter applied.
+            // Redis fetches neighbors in batches and filters them afterward. Here the filter is applied during a single
+            // graph search, so the batch size is ignored.
             "BATCH_SIZE" => _ = count("BATCH_SIZE", value, 1)?,
             // These tuning options are ignored: each shard always returns K hits, and vectors are not compressed.
             "SHARD_K_RATIO" => _ = amount("SHARD_K_RATIO", value)?,

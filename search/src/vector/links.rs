@@ -22,7 +22,7 @@ impl LevelLinks {
     }
 }
 
-/// Unlike a derived `Clone`, this preserves the capacities.
+/// Unlike a derived `Clone`, this preserves the capacities, which the memory accounting in `AdjacencyLists` relies on.
 impl Clone for LevelLinks {
     fn clone(&self) -> LevelLinks {
         let mut copy = LevelLinks::with_capacity(self.targets.capacity(), self.sources.capacity());

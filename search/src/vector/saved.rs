@@ -86,8 +86,8 @@ fn read<'a>(name: u64, parts: &'a [Vec<u8>], points: &PointStore) -> Option<Hash
     Some(nodes)
 }
 
-/// Adds the saved links to an unlinked graph. Returns the graph and the restored nodes, or `None` if the data is
-/// corrupt or too stale.
+/// Restores the saved links into `graph`, whose nodes must be reserved but not linked yet. Returns the graph and the
+/// IDs of the restored nodes, or `None` if the data is corrupt or too many saved vectors no longer exist.
 pub(super) fn restore(
     name: u64,
     parts: &[Vec<u8>],

@@ -224,8 +224,8 @@ sum!(sum_bf16, f32, 2, 32, read_bf16);
 sum!(sum_i8, f32, 1, 32, read_i8);
 sum!(sum_u8, f32, 1, 32, read_u8);
 
-/// Sums the lanes. Never inlined, because the compiler would then use narrower SIMD registers for the caller's main
-/// loop.
+/// Adds up the accumulators of a `sum!` function. Never inlined, because the compiler would then use narrower SIMD
+/// registers for the caller's main loop.
 #[inline(never)]
 fn total<T: Copy + std::ops::Add<Output = T>, const LANES: usize>(sums: &[T; LANES]) -> T {
     let mut four = [sums[0], sums[1], sums[2], sums[3]];

@@ -125,8 +125,9 @@ impl VectorStore {
         self.unlinked() < self.points.slab.len()
     }
 
-    /// Rebuilds a saved graph, which is slow. The returned closure installs it, allowing for vectors that changed in
-    /// the meantime.
+    /// Rebuilds the graph from the output of `save`. This is slow, so it needs only read access, and returns a closure
+    /// that installs the result in the current store. The closure accounts for vectors added or removed in the
+    /// meantime.
     pub(crate) fn restore(&self, name: u64, parts: &[Vec<u8>]) -> Option<impl FnOnce(&mut VectorStore) + use<>> {
         let (graph, hnsw) = self.graph.clone().filter(|_| !self.has_links())?;
         let (mut graph, mut linked) = saved::restore(name, parts, graph, &self.points)?;
@@ -153,7 +154,8 @@ impl VectorStore {
         })
     }
 
-    /// Adds a vector for a document. An equal vector's node is reused, even if it is an orphan.
+    /// Adds a vector for a document. If an equal vector is already stored, its ID and graph node are reused, even if it
+    /// is in `orphans`.
     pub(crate) fn put(&mut self, doc: DocId, vector: Vector) -> VectorId {
         let is_equal = |id: &VectorId| *self.points.slab[*id].vector.bytes == *vector.bytes;
         let key = self.hash(&vector);
@@ -166,7 +168,8 @@ impl VectorStore {
         self.owned_bytes += copied_bytes(&vector);
         self.shared += usize::from(!vector.bytes.is_copy());
         if let Some(id) = equal {
-            // Switch to the new bytes, so that the index does not keep an overwritten hash value's allocation alive.
+            // The stored vector may share its allocation with a hash value that has since been overwritten. Switch to
+            // the new, equal bytes, so that the old allocation can be freed.
             let point = &mut self.points.slab[id];
             let replaced = std::mem::replace(&mut point.vector, vector);
             self.owned_bytes -= copied_bytes(&replaced);

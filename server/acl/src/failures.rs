@@ -14,8 +14,8 @@ use std::net::IpAddr;
 const FREE_FAILURES: u32 = 10;
 /// The initial delay, which doubles with each further failure.
 const FIRST_DELAY_MS: u64 = 100;
-/// The lifetime of a generation of counts. After this time, the next failed login starts a new generation. An address
-/// without failures in two consecutive generations is forgotten.
+/// How long a table of failure counts (a *generation*) stays current. After this time, the next failed login starts a
+/// new generation. An address without failures in two consecutive generations is forgotten.
 const GENERATION_MS: i64 = 10 * 60 * 1000;
 /// The maximum number of addresses in each of the two generations.
 const ADDRESSES_MAX: usize = 4096;

@@ -147,8 +147,11 @@ impl Acl {
         config::replace_file(path, &text).inspect(|()| *self.saved.write() = self.snapshot())
     }
 
-    /// Returns the ACL lines for redis.conf or sentinel.conf, or no lines if an ACL file is used. A user or role from
-    /// an included file gets a line only if it was changed. If it was deleted, the line revokes all its permissions.
+    /// Returns the ACL lines for redis.conf or sentinel.conf, or no lines if an ACL file is used.
+    ///
+    /// Files named by `include` are never rewritten. A user or role declared in such a file gets an overriding line
+    /// only if it was changed. If it was deleted, the included file would recreate it at startup, so the line revokes
+    /// all its permissions.
     pub(crate) fn conf_lines(&self, config: &Config) -> Vec<String> {
         let settings = config.settings();
         if !settings.aclfile.is_empty() {

@@ -72,7 +72,8 @@ pub struct Acl {
     pub default: Arc<User>,
     pub log: Log,
     pub failures: LoginFailures,
-    /// The time until which INFO warns that a Sentinel still uses a password that has been removed.
+    /// The monotonic time until which INFO warns that a connected Sentinel could not log in again, for example because
+    /// its password has been removed.
     pub sentinel_outdated_until_ms: AtomicI64,
 }
 
@@ -210,8 +211,8 @@ impl Acl {
     }
 }
 
-/// Returns the rules for the `default` user if it is not declared explicitly. These rules honor `requirepass` even if
-/// an ACL file is used. In that case, Redis ignores `requirepass` and requires no password.
+/// Returns the rules for the `default` user if it is not declared explicitly. These rules always honor `requirepass`.
+/// Redis differs: with an ACL file, it ignores `requirepass` and requires no password.
 fn initial_default(settings: &Settings) -> Rules {
     let mut rules = Rules::of_default();
     rules.require_password(&settings.requirepass);

@@ -76,7 +76,8 @@ impl Acl {
         users
     }
 
-    /// Like [`Acl::set`], but for a role. Returns the users that have the role, each with its previous rules.
+    /// Applies rules to a role, which is created if necessary. If a rule is invalid, nothing changes. Returns the users
+    /// that have the role, each with its previous rules.
     pub fn set_role(
         &self,
         name: &[u8],

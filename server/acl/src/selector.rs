@@ -229,7 +229,9 @@ impl Selector {
         let replaces_opposite = self.command_rules.contains(&(!allow, rule.clone()));
         self.note_rule(&rule, allow);
         if replaces_opposite {
-            // Reapply all rules, because the replaced rule may have covered more commands than the new rule does.
+            // `-@category` and `+@category` do not always cover the same commands (see `denying_categories`), so the
+            // new rule may not fully undo the opposite rule that it just replaced. Recompute the allowed commands from
+            // the remaining rules.
             return self.apply_command_rules_again();
         }
         for command in table().each() {
@@ -382,8 +384,8 @@ impl Selector {
 
     /// Returns rules that recreate this selector when parsed.
     pub fn saved_rules(&self) -> Vec<Vec<u8>> {
-        // `~*` parses as `allkeys`, after which other patterns are errors. Save an ordinary `*` pattern as `%RW~*`
-        // instead.
+        // A selector can have `*` as one of several read-write patterns, which `describe` prints as `~*`. That would be
+        // parsed back as `allkeys`, after which other patterns are errors. Save it as `%RW~*` instead.
         let saved =
             |rule: &[u8]| if rule == b"~*" && !self.all_keys { b"%RW~*".to_vec() } else { rule.to_vec() };
         self.describe().split(|&byte| byte == b' ').map(saved).collect()

@@ -81,7 +81,7 @@ pub struct Usage {
     ops: RateBudget,
     bytes: RateBudget,
     cpu: RateBudget,
-    /// The moving average of the CPU time of the user's searches.
+    /// The moving average of the CPU time of the user's search queries, such as FT.SEARCH.
     search_nanos: AtomicU64,
     pub connections: AtomicU64,
     pub memory_bytes: AtomicU64,

@@ -20,9 +20,11 @@ pub(crate) enum Decision {
     Action(Action),
     /// Tells the state machine that writes are paused, and at which replication offset.
     TellPaused,
-    /// Preserves the RDB or AOF files loaded at startup if this node has keys in these slots.
+    /// Precedes the deletion of these slots' keys. If there are any, keeps a copy of the RDB or AOF files where
+    /// necessary, so that an operator can recover the keys.
     KeepFiles { slots: Vec<Slot>, was_postponed: bool },
-    /// On a replica, notifies the clients that depend on keys in these slots, which have moved to another shard.
+    /// On a replica, notifies the clients that watch, cache or wait for keys in these slots, which have moved to
+    /// another shard.
     TellLeaving(Vec<Slot>),
 }
 
@@ -163,7 +165,8 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
             let before = cluster.routing();
             cluster.refresh_routing(proof);
             let routing = cluster.routing();
-            // As in Redis, a shard channel is dropped even if its slot moves to another node of this shard.
+            // Unsubscribe clients from shard channels whose slot has a new owner. As in Redis, this applies even if the
+            // new owner is in the same shard, as after a failover.
             cluster.data.pubsub().drop_shard_channels(&cluster.mailboxes, |slot| {
                 let owner = |routing: &Routing| routing.owner(slot).map(|node| node.id);
                 routing.is_in_my_shard(slot) && owner(&before) == owner(&routing)
@@ -176,7 +179,9 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
         }
         Action::ReplicateFrom { node, ip, port, is_successor } => {
             if !is_successor {
-                // Redirect clients that are blocked on this master's last slots, as for any other slot that moves.
+                // This node may be turning into a replica because its last slots have moved to another shard. Update
+                // the routing before the role, so that clients blocked on those slots are redirected, as for any other
+                // slot that moves.
                 execute(cluster, exclusive, Decision::Action(Action::RoutingChanged));
             }
             let own_node_id = Some(cluster.routing().myself().id.to_string());
@@ -197,7 +202,8 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
         }
         Action::FlushData => {
             cluster.data.empty(&proof.into());
-            // Log a FLUSHALL. Without it, a restart would restore the keys, and the node would claim their slots.
+            // Write a FLUSHALL to the AOF. Without it, a restart would restore the keys, and the node would claim their
+            // slots.
             cluster.data.log_own(&proof.into(), [(0, [&b"FLUSHALL"[..]])]);
             cluster.replication.replace_dump_soon();
             // A new replication ID keeps the nodes of the old shard from getting a partial resync.
@@ -213,8 +219,8 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
     }
 }
 
-/// Tells this shard's Valkey nodes that the previous master's slot imports have ended. Valkey hides the imported keys
-/// until it receives this message.
+/// After a promotion, sends CLUSTER SYNCSLOTS FINISH to the replicas for each slot import that the previous master left
+/// unfinished. A Valkey replica hides the imported keys until it receives this message.
 fn finish_valkey_imports(cluster: &Cluster) {
     for (name, slots) in cluster.data.imports().of_valkey() {
         // Skip imports that a Balas master began, because `Migrations::cron` starts a job that sends FINISH for them.
@@ -234,8 +240,10 @@ fn tell_paused(_: ExclusiveProof<'_>, cluster: &Cluster) {
     // Do nothing if writes have since resumed: the state machine is no longer waiting for this event.
     if cluster.data.holds().has(HoldOwner::Failover) {
         if !cluster.data.is_replica() && cluster.replication.has_unasked_writes() {
-            // Append REPLCONF GETACK to the replication log now. This lets replies that await replica acknowledgments
-            // be sent before the role changes, and keeps a later GETACK from advancing the offset.
+            // With synchronous replication, replies to the latest writes are still waiting for the replicas'
+            // acknowledgments. Request those now, so that the replies can be sent before the role changes. The request,
+            // REPLCONF GETACK, is part of the replication stream, so sending it later would advance the offset past the
+            // one reported below.
             cluster.replication.request_acks();
             cluster.mailboxes.post_all(|| Mail::LogMoved);
         }

@@ -84,14 +84,16 @@ pub fn bind(cluster: &Cluster, settings: &Settings) -> io::Result<Vec<TcpListene
 
 /// Runs the bus thread.
 ///
-/// `hold` is called on every tick. It should block for as long as the node is stalled, and return `true` if it blocked.
+/// `hold` is called on every tick. It should block while the rest of the server is stalled, so that this node goes
+/// silent and its peers can detect the failure. It returns `true` if it blocked.
 pub fn run(
     cluster: Arc<Cluster>,
     listeners: Vec<TcpListener>,
     hold: impl Fn() -> bool + Send + 'static,
 ) -> io::Result<()> {
-    // The bus thread must never wait for the gate (the IO threads' locks). Pretend that this thread already holds the
-    // gate, so that the lock order check catches any attempt to acquire it.
+    // The bus thread must never wait for the gate (the IO threads' locks), or a slow command would delay its
+    // heartbeats. Pretend that this thread already holds the gate, so that the lock order check catches any attempt to
+    // acquire it.
     let _no_gate = HeldLock::new(Level::Gate);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // Run the loop as a spawned task. If it ran directly in `block_on`, tokio would poll the sockets before every
@@ -184,8 +186,8 @@ impl<'s> Bus<'s> {
         }
     }
 
-    /// Starts saving nodes.conf and the key file on a blocking thread, if either has changed. Does nothing if a save is
-    /// already running; a later save picks up the changes.
+    /// Starts saving nodes.conf and the file of node authentication keys on a blocking thread, if either has changed.
+    /// Does nothing if a save is already running; a later save picks up the changes.
     fn save_conf(&mut self) {
         let is_saving = self.saving.as_ref().is_some_and(|save| !save.is_finished());
         if !is_saving && (self.cluster.is_save_due() || self.cluster.identities.is_changed()) {
@@ -305,8 +307,8 @@ impl<'s> Bus<'s> {
         self.cluster.event(event);
     }
 
-    /// Closes the links that the security settings forbid, and starts any probes (trial handshakes) that are due, to
-    /// check whether peers have the new settings.
+    /// Handles links that were opened before the security settings changed. Closes those that are now forbidden, and
+    /// starts any probes (trial handshakes) that are due, to check whether peers have the new settings too.
     fn renew_links(&mut self) {
         let due = self.cluster.renewal.lock().tick(clock::steady_ms());
         self.close_all(due.close, "the security settings no longer allow them");
@@ -324,7 +326,8 @@ impl<'s> Bus<'s> {
         }
     }
 
-    /// Closes a node's outdated links, if its latest handshake used the current security settings.
+    /// Called after a handshake with `peer`. If it used the current security settings, closes the links to that peer
+    /// that still use older settings, so that they are reopened with the current ones.
     fn close_outdated(&mut self, peer: NodeId, proof: LinkSecurity) {
         let links = self.cluster.renewal.lock().replaced_by(peer, proof);
         self.close_all(links, format_args!("node {peer} has the current security settings too"));

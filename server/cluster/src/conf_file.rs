@@ -31,7 +31,7 @@ pub(crate) struct ConfFile {
     synced: Mutex<u64>,
     /// The current file. This mutex is not held during an fsync, so that `write` does not wait for the disk.
     held: Mutex<LockedFile>,
-    /// Set when only checking the configuration. The file is not locked, and drafts are discarded.
+    /// Set when the server only checks its configuration. The file is not locked, and nothing is written to it.
     is_read_only: bool,
 }
 
@@ -46,8 +46,8 @@ struct LockedFile {
 pub(crate) struct ConfDraft {
     pub serial: u64,
     pub text: String,
-    /// The number of changes to the set of in-sync replicas that this version includes. See
-    /// [`Machine::set_changes`](cluster_bus::Machine::set_changes).
+    /// The number of changes to the set of in-sync replicas that this version includes. After the save, this count
+    /// tells the state machine which of those changes are on disk.
     pub set_changes: u64,
 }
 
@@ -99,7 +99,8 @@ impl ConfFile {
         renamed.map_err(failed("Could not rename tmp cluster config file"))?;
         if is_newest {
             *held = LockedFile { _locked: Some(locked), serial: draft.serial, is_synced: true };
-            // The error is ignored, because the fallback file usually does not exist.
+            // nodes.conf is now fsynced, so `nodes.conf.synced` is obsolete. Ignore errors, because it usually does not
+            // exist.
             let _ = fs::remove_file(fallback);
         }
         drop(held);

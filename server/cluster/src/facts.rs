@@ -12,8 +12,8 @@ impl Cluster {
         let is_starting = self.is_starting.load(Ordering::Acquire);
         let replication = &self.replication;
         let standing = replication.standing();
-        // Report offset 0 during a full sync. As in Redis, that keeps clients away from a replica whose data is being
-        // replaced.
+        // Report offset 0 during a full sync. As in Redis, CLUSTER SLOTS omits a replica with that offset, which keeps
+        // clients away while its data is being replaced.
         let is_syncing = replication.is_replica() && replication.link_state() == LinkState::Sync;
         ReplicationStatus {
             repl_offset: if is_syncing { 0 } else { self.data.log().end() },

@@ -2,7 +2,8 @@
 //!
 //! Such keys come from loading data files that predate a slot migration, or from loading the wrong files. If they were
 //! kept, a cluster repair or a later migration would resurrect deleted keys. The state machine decides when to delete
-//! them.
+//! them. Before they are deleted, the RDB or AOF files are *preserved*: set aside, so that an operator can recover the
+//! keys.
 
 use crate::Cluster;
 use crate::apply::Decision;
@@ -28,8 +29,8 @@ impl Cluster {
     pub(crate) fn account_for_inherited_keys(&self) {
         let slots = self.abandon_imports();
         if !slots.is_empty() {
-            // Preserve the files first: a former master that has not synced since startup still has the files that it
-            // loaded.
+            // Preserve the files first. If this node started as a master and has not synced with another node since,
+            // they are still the files that it loaded, and may hold the only copy of these keys.
             self.decisions.add(Decision::KeepFiles { slots: slots.clone(), was_postponed: true });
             self.decisions.add(Decision::Action(Action::DeleteSlotKeys { slots, was_postponed: true }));
         }
@@ -67,15 +68,16 @@ impl Cluster {
         }
     }
 
-    /// Ends the [atomic migrations](store) of a Redis or Valkey master that this node replaces. Returns other masters'
-    /// slots in which an atomic migration has left keys that must be deleted.
+    /// Abandons the unfinished atomic slot imports that this node inherited from a Redis or Valkey master. Returns the
+    /// slots that this node does not own, but in which a migration has left keys that must be deleted.
     fn abandon_imports(&self) -> Vec<Slot> {
         let mut slots = self.view(|machine| {
             let is_inherited =
                 |name: &[u8]| machine.transfers().any(|transfer| name == transfer.name.as_bytes());
             let mut slots = self.data.imports().take_slots(is_inherited);
-            // After a restore from a backup, these keys may be the only copy. Leave them to `report_keys`, which
-            // ensures that the files are preserved.
+            // Add the slots that have moved to other masters, but may still have stale keys here. Skip them after a
+            // restore from a backup, when those keys may be the only copy: `report_keys` then handles them, and ensures
+            // that the files are preserved.
             slots.extend(machine.discarded_slots().filter(|_| !self.data.history().is_restored()));
             slots.retain(|slot| !machine.transfers().any(|transfer| transfer.slots.contains(*slot)));
             slots

@@ -42,7 +42,8 @@ impl Cluster {
     }
 
     /// Queues Pub/Sub messages for the other nodes. They are sent in order, once the writes up to `ticket` are
-    /// committed.
+    /// committed (acknowledged by the in-sync replicas), so that subscribers never hear of a write that a failover
+    /// could undo.
     pub fn publish_after(&self, ticket: CommitTicket, messages: impl Iterator<Item = Publication>) {
         self.held_messages.lock().extend(messages.map(|message| (ticket, message)));
         self.publish_committed();

@@ -93,14 +93,15 @@ pub struct Cluster {
     /// The state machine's decisions about the dataset or this node's role, queued until they are applied.
     decisions: DecisionQueue,
     conf: ConfFile,
-    /// Pub/Sub messages that are waiting for their writes to be committed.
+    /// With synchronous replication, the Pub/Sub messages that are held back from other nodes until the replicas have
+    /// acknowledged the preceding writes.
     held_messages: Mutex<VecDeque<(CommitTicket, Publication)>>,
     /// The bus port, fixed at startup. `CONFIG SET port` does not change it.
     bus_port: u16,
     /// The server is still loading its files at startup.
     is_starting: AtomicBool,
-    /// Whether the data files must still be preserved, because keys in other masters' slots were found at startup or on
-    /// promotion.
+    /// Set when keys in other masters' slots are found at startup or on promotion. The RDB or AOF files must then be
+    /// set aside before those keys are deleted, so that an operator can recover them.
     must_keep_files: AtomicBool,
     has_transfers: AtomicBool,
     is_synchronous: AtomicBool,
@@ -217,8 +218,8 @@ impl Cluster {
         (self.links.count() * bus::LINK_BYTES) as u64 + BUS.bytes()
     }
 
-    /// Suspends the cluster bus while `f` runs, for DEBUG SLEEP. With synchronous replication, the bus keeps running
-    /// instead, as it does during any other slow command.
+    /// Suspends the cluster bus while `f` runs, so that DEBUG SLEEP makes the node look dead to its peers, as in Redis.
+    /// With synchronous replication, the bus keeps running instead, as it does during any other slow command.
     pub fn suspend_bus_during(&self, f: impl FnOnce()) {
         let _core = (!self.is_synchronous()).then(|| self.core.lock());
         f();
@@ -265,8 +266,8 @@ impl Cluster {
     /// Publishes the routing table of the state machine.
     pub(crate) fn refresh_routing(&self, proof: ExclusiveProof<'_>) {
         let table = self.core.lock().machine.routing();
-        // Make writes wait for the lease (this master's time-limited permission to write) only while the cluster is up.
-        // While it is down, they should fail instead.
+        // If this master needs a lease (a time-limited permission to write), writes wait whenever the lease has
+        // expired. Do not make them wait while the cluster is down: they should fail with CLUSTERDOWN instead.
         self.data.holds().set_writes_held(HoldOwner::Lease, table.needs_lease && table.state_ok);
         if table.myself().is_master && table.state_ok {
             self.replication.note_serving(proof);

@@ -212,9 +212,10 @@ impl LinkRenewal {
         if self.policy.is_auth_required {
             return now_ms >= self.grace_until_ms;
         }
-        // This link's secret, if any, is no longer accepted. Close the link if it is the only authenticated one left to
-        // its peer: the link in the opposite direction can only reconnect without authentication, and both nodes reject
-        // unauthenticated links while an authenticated one exists.
+        // Authentication is optional, and this link's secret, if any, is no longer accepted. Two nodes have one link in
+        // each direction. If the other link has closed, it can only reconnect without authentication, but both nodes
+        // reject unauthenticated links while an authenticated one exists. So close this link if it is the only
+        // authenticated one left.
         let is_proved = |other: &&OpenLink| other.node == link.node && other.proof.secret.is_some();
         link.proof.secret.is_some() && self.links.values().filter(is_proved).count() == 1
     }

@@ -103,7 +103,8 @@ impl Cluster {
         result
     }
 
-    /// Like [`Cluster::with`], but also marks the session if nodes.conf must be written before its reply.
+    /// Runs `f` on the state machine on behalf of a client. If that changes nodes.conf, flags the session, so that
+    /// `write_changes_of` writes the file before the client gets its reply.
     pub fn change_for<R>(
         &self,
         session: &mut Session,
@@ -169,7 +170,8 @@ impl Cluster {
         if fsync && !self.is_synchronous() {
             return self.save_locked(core);
         }
-        // Notify a polling bus thread only once. Otherwise, every CLUSTER SETSLOT in a pipeline would wake it.
+        // Do not notify the bus thread again if a save is already due and the thread is polling, unless something is
+        // waiting for the save. This keeps every CLUSTER SETSLOT in a pipeline from waking the thread.
         let is_known = std::mem::replace(&mut core.saves.is_behind, true) && core.saves.is_bus_polling;
         if !is_known || core.is_save_awaited() {
             self.carry_out(core, Action::SaveConfig { fsync }, &mut None);

@@ -75,9 +75,11 @@ pub(crate) enum LinkError {
     NoTls,
 }
 
-/// The addresses of peers that support only `balas-bus/1` and have failed to authenticate over TLS. Such a peer cannot
-/// fall back to an unauthenticated link by itself. This node therefore offers no ALPN protocol on the peer's next
-/// connection, so that the peer takes this node for Redis and skips authentication.
+/// The addresses of older Balas nodes that have failed to authenticate over TLS.
+///
+/// These nodes offer only the ALPN protocol `balas-bus/1`, and cannot fall back to an unauthenticated link by
+/// themselves. If authentication is optional, this node therefore selects no ALPN protocol on such a peer's next
+/// connection. The peer then takes this node for Redis, and skips authentication.
 #[derive(Default)]
 pub(crate) struct FailedAddresses(Mutex<HashSet<IpAddr>>);
 

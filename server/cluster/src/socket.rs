@@ -54,8 +54,8 @@ impl BusSocket {
     }
 
     fn watch<T>(&mut self, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        // Do not record a broken pipe as a failure. If it is the first error, the peer's FIN arrived before the reset,
-        // so the close was graceful.
+        // Do not record a broken pipe as a failure. Writing to a peer that has closed gracefully provokes a reset,
+        // which the kernel reports as EPIPE. A reset without a preceding FIN is reported as ECONNRESET first.
         if let Poll::Ready(Err(error)) = &poll
             && error.kind() != io::ErrorKind::BrokenPipe
         {
@@ -111,7 +111,7 @@ impl AsyncWrite for BusSocket {
         Poll::Ready(Ok(()))
     }
 
-    /// Does nothing, because a shutdown would send a FIN.
+    /// Does nothing: a shutdown would send a FIN, and the peer would conclude that this process has exited.
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

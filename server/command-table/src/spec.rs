@@ -41,7 +41,8 @@ bitflags::bitflags! {
         /// Needs exclusive access: no command may run on another IO thread at the same time.
         const EXCLUSIVE = 1 << 32;
         /// Reads keys that are not among its arguments, locking their slots as it goes. Inside a transaction, the
-        /// command needs exclusive access, because the transaction already holds slot locks.
+        /// command needs exclusive access: the transaction already holds slot locks, so taking more out of order could
+        /// deadlock.
         const WALKS = 1 << 33;
         /// Runs immediately inside MULTI instead of being queued.
         const NOT_QUEUED = 1 << 34;
@@ -49,8 +50,8 @@ bitflags::bitflags! {
         const MOVES_KEYS = 1 << 35;
         /// Accesses keys in a second database in addition to the selected one.
         const TWO_DATABASES = 1 << 36;
-        /// Needs exclusive access if its options contain key patterns. The handler requests exclusive access when it
-        /// finds a pattern.
+        /// Can read arbitrary keys through patterns, like SORT with BY or GET. Those keys cannot be locked in advance,
+        /// so the handler requests exclusive access when it finds a pattern.
         const PATTERNS = 1 << 43;
         /// Is always propagated if it succeeds, even if it has changed nothing.
         const ALWAYS_PROPAGATED = 1 << 37;
@@ -66,7 +67,8 @@ bitflags::bitflags! {
         const WHILE_SUBSCRIBED = 1 << 38;
         /// Replies with push messages, which CLIENT REPLY does not suppress.
         const PUSHES = 1 << 44;
-        /// Takes only a short time, although Redis does not mark it as FAST.
+        /// Takes only a short time, although Redis does not mark it as FAST. As with FAST commands, consecutive calls
+        /// are timed together to save clock reads.
         const BRIEF = 1 << 45;
         /// Is rejected after a failed save, as write commands are, so that monitoring tools notice the problem.
         const TELLS_OF_DISK = 1 << 46;
@@ -82,7 +84,7 @@ bitflags::bitflags! {
         const ALLOWED_WITHOUT_BLOCKING = 1 << 50;
         /// Can appear in the replication stream, but is not written to the AOF.
         const NOT_STORED = 1 << 63;
-        /// Can appear in the write log, but changes no data when replayed.
+        /// Can appear in the AOF or the replication stream, but changes no data when replayed, like SELECT or PING.
         const LOGGED_WITHOUT_DATA = 1 << 55;
         /// An administrative command that changes nothing, so the audit log does not record it.
         const CHANGES_NOTHING = 1 << 56;

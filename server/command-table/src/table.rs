@@ -182,12 +182,13 @@ impl CommandTable {
         self.commands.iter().find(|command| command.spec.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// Finds a command from the AOF or the replication stream by its original name. Servers log DEL, SELECT and others
-    /// under their original names regardless of `rename-command`.
+    /// Finds a command from the AOF or the replication stream by its original name. Servers propagate DEL, SELECT and
+    /// others under their original names regardless of `rename-command`.
     ///
-    /// Returns `None` for scripting and administrative commands, because no server logs them. The exception is an EVAL
-    /// that wraps a logged command. Names of the form `_FT.…`, under which Redis logs its search module's writes,
-    /// resolve to `FT.…`.
+    /// Returns `None` for commands that run scripts or make administrative changes, because no server propagates them.
+    /// The exception is an EVAL that Balas generates to wrap a command that other servers may not know.
+    ///
+    /// Redis propagates its search module's writes as `_FT.…`. These names resolve to `FT.…`.
     #[cold]
     pub fn find_logged(&self, argv: Argv<'_>) -> Option<&Command> {
         let name = argv.name();

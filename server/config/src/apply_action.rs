@@ -8,11 +8,11 @@ pub enum ApplyAction {
     ReloadTls,
     /// Closes the listening sockets, and opens new ones.
     Listen,
-    /// Like `Listen`, for the HTTP port.
+    /// Closes the HTTP port's listening sockets, and opens new ones.
     ListenHttp,
     SetKeepalive,
     /// Changes the working directory. This closes the AOF in the old directory, so it must be combined with
-    /// `SwitchAof`.
+    /// `SwitchAof`, which starts an AOF in the new one.
     ChangeDirectory,
     RaiseOpenFiles,
     /// Starts eviction if memory usage exceeds the limit.

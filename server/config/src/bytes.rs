@@ -51,7 +51,7 @@ pub fn bytes_of(text: &str) -> Cow<'_, [u8]> {
     bytes.into()
 }
 
-/// Like [`bytes_of`], but returns a path.
+/// Converts text produced by [`text_of`] to a path with the original bytes.
 pub fn path_of(text: &str) -> PathBuf {
     OsStr::from_bytes(&bytes_of(text)).into()
 }

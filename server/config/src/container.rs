@@ -32,11 +32,13 @@ struct CgroupVersion {
     /// The files that hold memory limits. The kernel kills or throttles processes that exceed one.
     limit_files: &'static [&'static str],
     usage_file: &'static str,
-    /// The `memory.stat` field with the smallest limit of all ancestors, including any that the mount hides.
+    /// The `memory.stat` field with the smallest limit of all ancestor cgroups, including those that are not visible
+    /// from inside a container.
     inherited_limit: Option<&'static str>,
     /// The `memory.stat` fields that count reclaimable caches. These exclude tmpfs files.
     reclaimable: &'static [&'static str],
-    /// The file that reports kernel memory, if `memory.stat` does not. Most of that memory is the dentry cache.
+    /// The file that reports kernel memory, if `memory.stat` does not. That memory is treated as reclaimable, because
+    /// most of it is the dentry cache.
     kernel_file: Option<&'static str>,
 }
 

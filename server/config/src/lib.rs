@@ -84,7 +84,8 @@ pub struct CommandLineDirectives {
     pub acl_names: Vec<String>,
 }
 
-/// The directives set in included files. CONFIG REWRITE does not edit those files, so it must override their values.
+/// The directives set in included files. CONFIG REWRITE does not edit those files, so if one of their values has
+/// changed, it must write an overriding line to the main file.
 #[derive(Clone, Default)]
 pub struct IncludedDirectives {
     /// The value of each row after the last included line that sets it.
@@ -118,8 +119,9 @@ impl ParamValues {
         Ok(())
     }
 
-    /// Overrides a parameter's default for this process. If the parameter is later set to the regular default, CONFIG
-    /// REWRITE saves that explicitly.
+    /// Overrides a parameter's default for this process. CONFIG REWRITE normally omits default values, but if this
+    /// parameter is later set to the regular default, it writes that value so that the preset does not return on
+    /// restart.
     pub fn preset(&mut self, name: &str, word: &str) {
         let row = row_of(name).expect("in the table");
         self.set(row, &[word.to_owned()]).expect("a valid value");
@@ -254,8 +256,9 @@ impl Config {
 
     /// Returns the directives with unsaved changes, which would be lost on restart.
     pub fn unsaved(&self) -> Vec<&'static str> {
-        // Never report these: `dir` and `replicaof` can change without CONFIG SET, and `requirepass` is part of the
-        // `default` user's ACL state.
+        // Never report these. `dir` and `replicaof` can change without CONFIG SET, so a difference does not imply a
+        // forgotten CONFIG REWRITE. An unsaved `requirepass` is reported separately, as a change to the `default` ACL
+        // user.
         const IGNORED: [&str; 3] = ["dir", "replicaof", "requirepass"];
         let values = self.values.lock();
         let saved = self.saved.lock();

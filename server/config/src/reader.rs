@@ -71,7 +71,8 @@ pub trait DirectiveVisitor {
     /// Handles a directive other than `include`. `words` is never empty.
     fn accept(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), String>;
 
-    /// Resolves `path` against the latest `dir` directive, because Redis changes directory as soon as it parses one.
+    /// Resolves `path` against the latest `dir` directive. Redis changes its working directory as soon as it parses
+    /// `dir`, so relative paths on later lines refer to that directory.
     fn in_dir(&self, path: &str) -> String {
         let dir = self.dir();
         if dir == "." || path.starts_with('/') { path.to_owned() } else { format!("{dir}/{path}") }
@@ -135,8 +136,8 @@ pub trait DirectiveVisitor {
 }
 
 impl ParamValues {
-    /// Sets the parameter at index `row` from a config line's arguments. The first `save` line replaces the save
-    /// points, and later ones add to them.
+    /// Sets the parameter `PARAMS[row]` from a config line's arguments. `is_first` matters only for `save`: the first
+    /// `save` line replaces the save points, and later lines add to them.
     pub fn apply_line(&mut self, row: usize, args: &[String], is_first: bool) -> Result<(), String> {
         let param = &PARAMS[row];
         if args.len() != 1 && !param.flags.multi {

@@ -68,7 +68,8 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
     }
     let is_needed = |row: usize| {
         let differs_from = |start: &Value| values.get(row) != start;
-        // Do not save a preset `io-threads auto`, because Redis and Valkey would reject that value.
+        // A preset is an initial value that this process uses in place of the default. If `io-threads auto` comes from
+        // a preset, do not save it: Redis and Valkey reject that value, so they could no longer use the file.
         let is_preset_auto = values.presets.get(&row) == Some(&Value::Text(io_threads::AUTO.into()));
         differs_from(&values.default_of(row)) && !is_preset_auto
             || values.presets.get(&row).is_some_and(differs_from)
@@ -79,8 +80,8 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
         .flat_map(|row| lines_of(row, values))
         .collect();
     appended.extend(extra.iter().cloned());
-    // The reader treats these characters as line endings in a file with only one line. Prevent that by adding the
-    // marker as a second line.
+    // If a file has only one LF-delimited line, the config parser can treat these characters as line endings, and would
+    // split that line. Prevent this by adding the marker as a second line.
     let needs_second_line = out.iter().any(|line| line.contains(['\r', '\u{85}', '\u{2028}', '\u{2029}']));
     if (!appended.is_empty() || needs_second_line)
         && !old.iter().any(|(line, _)| line.trim() == REWRITE_MARKER)
@@ -114,7 +115,8 @@ fn lines_of(row: usize, values: &ParamValues) -> Vec<String> {
     let name = param.name;
     match param.layout {
         RewriteFormat::SavePoints if !text.is_empty() => {
-            // The reader skips a line that repeats a save point, so keep duplicates on one line.
+            // The config parser skips a `save` line that only repeats earlier save points. If the value contains
+            // duplicates, write it on a single line, so that it is read back unchanged.
             let has_repeats = words.chunks(2).collect::<HashSet<_>>().len() < words.len() / 2;
             let reset = overrides.then(|| format!("{name} \"\""));
             reset.into_iter().chain(lines(if has_repeats { words.len() } else { 2 })).collect()
@@ -124,7 +126,8 @@ fn lines_of(row: usize, values: &ParamValues) -> Vec<String> {
             overrides.then(|| format!("{name} no one")).into_iter().collect()
         }
         RewriteFormat::Quoted => vec![format!("{name} {}", quoted(&text, true))],
-        // Quote twice, because the reader splits a single argument again.
+        // If a multi-word parameter has a single argument, the config parser splits and unquotes that argument a second
+        // time. Quote the word twice, so that it is read back unchanged.
         _ if param.flags.multi && words.len() == 1 && !text.is_empty() => {
             vec![format!("{name} {}", quoted(&words[0], false))]
         }

@@ -84,7 +84,8 @@ impl Settings {
 
     /// Returns `maxclients` plus the extra connections reserved for administrators.
     pub fn connections_max(&self) -> usize {
-        /// The cap on extra connections, which use file descriptors reserved for the server itself.
+        /// The maximum number of extra connections. It is small because they use file descriptors that are reserved for
+        /// the server itself.
         const ADMINISTRATORS_MAX: usize = 16;
         let added = if self.priority_subnets.is_empty() { self.maxclients_reserved } else { 0 };
         self.maxclients + added.min(ADMINISTRATORS_MAX)

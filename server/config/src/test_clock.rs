@@ -6,9 +6,9 @@
 //!
 //! ```text
 //!  control                              server
-//!  writes a Request, sends SIGUSR2 ──▶  reads it (also at startup, before it loads data)
+//!  writes a request, sends SIGUSR2 ──▶  reads it (also at startup, before it loads data)
 //!                                       sets the clock, removes expired keys
-//!  polls for the same serial       ◀──  writes a Report
+//!  polls for the same serial       ◀──  writes a report
 //! ```
 
 use std::path::{Path, PathBuf};
@@ -30,7 +30,8 @@ pub const OFFSET_MAX_MS: i64 = 36_525 * 86_400_000;
 #[derive(Clone, Copy, Default)]
 pub struct ClockShiftRequest {
     pub serial: u64,
-    /// How far the data clock is ahead of real time. It is negative for a start time in the past.
+    /// How far the data clock is ahead of real time. It is negative if the data clock was started at a time in the
+    /// past.
     pub offset_ms: i64,
 }
 

@@ -19,7 +19,7 @@ pub enum Syntax {
     Directives,
     /// The ACL file.
     Users,
-    /// nodes.conf and the associated key file.
+    /// nodes.conf, and the `.keys` file next to it that holds the cluster bus authentication keys.
     Nodes,
 }
 
@@ -86,7 +86,8 @@ fn from_wide(file: &[u8]) -> Option<Result<String, DecodeError>> {
         2 => char::decode_utf16(units.map(|unit| unit as u16)).map(Result::ok).collect(),
         _ => units.map(char::from_u32).collect(),
     };
-    // Detect ASCII lines appended with `echo`, which would otherwise decode as CJK characters.
+    // `echo >>` appends plain ASCII even to a UTF-16 file, and those bytes would decode as CJK characters. Detect this
+    // by an incomplete code unit, or by a final LF byte that does not decode as a newline.
     let is_whole =
         |text: &String| file.len().is_multiple_of(width) && (!file.ends_with(b"\n") || text.ends_with('\n'));
     Some(text.filter(is_whole).ok_or(DecodeError::Damaged))

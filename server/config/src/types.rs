@@ -170,7 +170,8 @@ choice_enums! {
     }
 }
 
-// `json-log-rules`. `None` replays JSON writes with the semantics of the server that logged them.
+// `json-log-rules`: whose semantics apply when replaying JSON writes from an AOF or a master, since Redis and Valkey
+// differ. `None` follows the server that originally executed the writes.
 choices!(Option<JsonSemantics> {
     "auto" => None,
     "redis" => Some(JsonSemantics::Redis),

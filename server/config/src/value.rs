@@ -51,7 +51,7 @@ pub enum ParamKind {
 #[derive(Clone, Copy)]
 pub struct Flags {
     pub immutable: bool,
-    /// See [`Param::constant`].
+    /// CONFIG SET accepts the current value as a no-op, although the parameter is immutable. See [`Param::constant`].
     pub accepts_own_value: bool,
     pub hidden: bool,
     pub sensitive: bool,
@@ -62,9 +62,9 @@ pub struct Flags {
     pub not_while_loading: bool,
     /// CONFIG SET applies the value even if it is unchanged, because the files that it names may have changed.
     pub rereads_files: bool,
-    /// See [`Param::harmless`].
+    /// Balas ignores the parameter without logging a warning.
     pub harmless: bool,
-    /// See [`Param::warns_of_default`].
+    /// Balas ignores the parameter, and logs a warning even if it is explicitly set to its default.
     pub warns_of_default: bool,
 }
 
@@ -97,15 +97,15 @@ pub struct Param {
     pub alias: Option<&'static str>,
     pub kind: ParamKind,
     default: Value,
-    /// See [`Param::in_valkey`].
+    /// The default under `server-identity valkey`, if it differs from `default`.
     valkey_default: Option<&'static str>,
     pub flags: Flags,
     pub relation: Compatibility,
     pub layout: RewriteFormat,
     pub on_change: &'static [ApplyAction],
-    /// See [`Param::clamped`].
+    /// The inclusive range to which accepted values are clamped.
     pub supported: Option<(i64, i64)>,
-    /// See [`Param::only_default`].
+    /// If set, any non-default value is rejected with this error message.
     pub(crate) refusal: Option<&'static str>,
 }
 
@@ -193,8 +193,8 @@ impl Param {
     /// Like [`Param::immutable`], but CONFIG SET accepts the current value as a no-op. If the parameter has an alias,
     /// this exception applies only to the alias.
     ///
-    /// This supports tools that write back the output of `CONFIG GET *`: they skip the immutable parameters they know
-    /// about, but not those added in later versions.
+    /// This supports tools that write back the output of `CONFIG GET *`. Such a tool skips the immutable parameters
+    /// that it knows about, but tries to set those added in later versions, and would get an error.
     pub const fn constant(mut self) -> Param {
         self.flags.accepts_own_value = true;
         self.immutable()

@@ -11,10 +11,13 @@
 //! The `aof` thread takes over during an fsync or a file switch, after an error or a slow write, for large writes, and
 //! always with `appendfsync always`.
 //!
-//! **Data loss.** A killed process loses no acknowledged writes, except for up to two seconds of writes made during an
-//! `everysec` sync. If the machine crashes, `appendfsync everysec` loses everything written since the last completed
-//! sync began. `aof-strict-everysec` limits this to two seconds: once the oldest unsynced write reaches that age,
-//! replies to writes wait for the sync.
+//! **Data loss.** If the process is killed, acknowledged writes survive, with one exception. An `everysec` sync can
+//! block writes to the file, so during that sync, replies may be sent up to two seconds before their writes reach the
+//! file.
+//!
+//! If the machine crashes, `appendfsync everysec` loses everything written since the last completed sync began.
+//! `aof-strict-everysec` limits this to two seconds: once the oldest unsynced write reaches that age, replies to writes
+//! wait for the sync.
 //!
 //! A rewrite switches to a new *increment* (an INCR file in Redis), and writes a snapshot taken at the switch as the
 //! new *base* file.
@@ -159,8 +162,10 @@ impl Aof {
         self.config.settings().syncs_each_write() && !self.saves.aof_write_ok.load(Ordering::Relaxed)
     }
 
-    /// If writes are waiting for the disk, returns the steady-clock time of the last progress. The time can be in the
-    /// future during the grace period in which replies may be sent before their writes reach the file.
+    /// If writes are waiting for the disk, returns the steady-clock time of the last progress.
+    ///
+    /// An `everysec` sync has a grace period in which replies do not wait for the file. A stall counts only from the
+    /// end of that period, so the result can be in the future.
     pub fn stalled_since_ms(&self) -> Option<i64> {
         // An AOF error counts as a stall only with `appendfsync always`. With other policies, writes are rejected
         // rather than left waiting.
@@ -170,7 +175,8 @@ impl Aof {
             .then(|| self.progress_ms.load(Ordering::Relaxed).max(self.replies.slack_until_ms()))
     }
 
-    /// Returns a counter that advances with each sync while a rewrite is switching files, and 0 otherwise.
+    /// Returns a counter that advances with each sync while a rewrite is switching files, and 0 otherwise. Stall
+    /// detection uses it to tell a slow switch from a hung disk.
     pub fn switch_progress(&self) -> u64 {
         if self.is_switching.load(Ordering::Relaxed) { storage::finished_syncs() } else { 0 }
     }
@@ -244,8 +250,8 @@ impl Aof {
         }
     }
 
-    /// Like [`Aof::finish`], for an orderly shutdown: also writes the replication position, so that a restart
-    /// can continue with a partial resync.
+    /// Writes and syncs the rest of the log for an orderly shutdown. Also records the replication position in the AOF,
+    /// so that the node can use a partial resync after it restarts.
     pub fn finish_for_shutdown(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
         if let Some(core) = &mut *self.lock_idle().1 {
             core.drain(self)?;

@@ -20,8 +20,9 @@ pub struct DirDialect {
     /// The dialect of the last file written, if its data required a newer dialect than the node normally uses.
     exceeded_by: Mutex<Option<Dialect>>,
     last_producer: Mutex<Option<Dialect>>,
-    /// Whether JSON writes in the AOF must be marked with their semantics. Set once this process loads or writes an AOF
-    /// base that does not identify Balas as the writer of the subsequent commands.
+    /// Whether JSON writes in the AOF must be marked with the semantics they follow, because the same command can
+    /// produce different documents in Redis and Valkey. Set once this process loads or writes an AOF base file that
+    /// does not identify Balas as the writer of the subsequent commands.
     needs_json_marks: AtomicBool,
 }
 
@@ -85,8 +86,10 @@ impl DirDialect {
     }
 }
 
-/// Warns, at most once per minute, if a stream is written with listpack back-lengths that crash newer Redis and Valkey
-/// versions. Balas writes the encoding that those versions expect only when it knows that the reader needs it.
+/// Warns, at most once per minute, if a stream is written in an encoding that crashes newer Redis and Valkey versions.
+///
+/// Each listpack element ends with its own length, the *backlen*. For three element sizes, Redis 8.8 and Valkey 9.1
+/// changed how the backlen is encoded. Balas writes the old encoding unless it knows that the reader needs the new one.
 pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: BacklenEncoding) {
     const INTERVAL_MS: i64 = 60_000;
     static WARNED_AT_MS: Mutex<Option<i64>> = Mutex::new(None);

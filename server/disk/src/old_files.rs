@@ -123,8 +123,9 @@ impl Disk {
         self.aof.freeze_files(proof, || self.change_sets(keep))
     }
 
-    /// Removes the RDB file if it is still a hard link to the preserved copy, as after a diskless sync. Its data is
-    /// obsolete, and a `cp` onto it would overwrite the preserved copy too.
+    /// Removes the RDB file if it is still a hard link to the preserved copy. This happens after a diskless sync, which
+    /// replaces the dataset but not the file. The file's data is then obsolete, and an operator who ran `cp` onto it
+    /// would overwrite the preserved copy too.
     pub fn remove_dump_if_kept(&self) {
         let settings = self.config.settings_shared();
         let (own, kept) =

@@ -186,7 +186,8 @@ impl Disk {
         }
     }
 
-    /// Starts a save after a restore if save points are configured, and records when the restored data is on disk.
+    /// Makes the data from a finished `balas restore` durable. Starts a BGSAVE if save points are configured, and marks
+    /// the restore as saved once the RDB file and the AOF, if enabled, contain all of it.
     pub fn save_restored(&self, settings: &Settings) {
         let Some(unsaved) = self.data.restore().unsaved() else { return };
         let is_in_aof = |offset| offset > unsaved.log_offset || settings.appendfsync == AppendFsync::No;

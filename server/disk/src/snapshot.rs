@@ -128,10 +128,12 @@ impl SnapshotService {
         !running.is_empty() && running.iter().all(|(_, collector)| collector.is_closed())
     }
 
-    /// Remeasures the memory that running snapshots retain for large values, which does not count toward `maxmemory`.
+    /// Remeasures the memory that only the running snapshots keep alive. Snapshots share large values with the
+    /// keyspace, so this amount grows as commands change or delete those values. It does not count toward `maxmemory`.
     ///
-    /// Returns the usage that does count, corrected by the new measurement. Usage is sampled at the start of the call,
-    /// because a later sample would include data that commands copied during the measurement.
+    /// Returns the memory usage that does count toward `maxmemory`, corrected by the new measurement. Total usage is
+    /// sampled before measuring. A later sample would include copies that commands made in the meantime, which the
+    /// measurement may have missed.
     pub fn measure(&self) -> u64 {
         let guessed_bytes = UNMEASURED.bytes();
         let running = self.running.lock().clone();
@@ -154,7 +156,8 @@ impl SnapshotService {
              {limit_bytes} (snapshot_buffer_limit in INFO).",
             SNAPSHOT.bytes()
         ));
-        // Close the collector first. Otherwise the snapshot could succeed without the keys that were not yet visited.
+        // Close the collector first, so that the snapshot fails. `end_snapshot` alone would only stop the traversal,
+        // and the snapshot could then succeed without the keys that were not yet visited.
         collector.close();
         if let Some(id) = id {
             self.data.keyspace().end_snapshot(id);

@@ -46,8 +46,8 @@ impl ShardRequest for Aggregation {
             let has_changed = || written.may_contain(key) || access.has_skipped(live, key);
             if searches.read_key(query, key, access, |source| read(source, has_changed()))?.is_none() {
                 lacks_keys.set(true);
-                // The key may have migrated. Remove it from the counted keys, so that the migration target, which is
-                // queried later, can count it.
+                // The key is gone, and may have migrated. The migration target is queried after this node, and skips
+                // the keys in `counted`. Remove the key from that set, so that the target can include it.
                 if let Some(scope) = scope {
                     scope.counted.borrow_mut().remove(key);
                 }

@@ -39,8 +39,8 @@ impl SearchService {
             if !routing.myself().is_master || self.data.loading().is_alone() {
                 continue;
             }
-            // The catalog has just changed, and the master that made the change will propagate it. Skip this tick:
-            // during a burst of changes, every comparison would find a difference.
+            // Skip this tick if the catalog has just changed with this node's vote. The master that made the change
+            // will propagate it, and during a burst of changes, every comparison would find a difference.
             let version = self.data.indexes().current().catalog.last_version();
             if std::mem::replace(&mut last_version, version) != version && self.turns.has_granted(version) {
                 continue;
@@ -79,7 +79,8 @@ impl SearchService {
         self.send(node, &peers::command(&[b"FT._MERGE", &set.catalog.encode()]), deadline).reply(|_| Some(()))
     }
 
-    /// Sends a request that [`SearchService::answer_about_catalog`] handles.
+    /// Sends `FT._SHARD DIGEST` to `node`, followed by this node's ID and `words`. Without `words`, the reply is the
+    /// digest of the receiver's catalog. [`SearchService::answer_about_catalog`] handles the request.
     pub(crate) fn ask_about_catalog<'p>(
         &'p self,
         node: &RouteNode,
@@ -104,8 +105,9 @@ impl SearchService {
             .is_some_and(|routing| routing.nodes.len() == 1 && self.claims.of(routing).owners.is_empty())
     }
 
-    /// Resets the versions of records that an unattached node kept from a former cluster, so that its next cluster's
-    /// records take precedence. Returns whether the catalog changed.
+    /// Resets the versions of all catalog records if this node has left a cluster but still has that cluster's records.
+    /// The higher version wins when catalogs merge, so those records could otherwise override the ones in the next
+    /// cluster that the node joins. Returns whether the catalog changed.
     pub fn demote_foreign_catalog(&self) -> bool {
         let is_foreign = || {
             self.is_unattached()

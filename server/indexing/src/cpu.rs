@@ -6,7 +6,8 @@ thread_local! {
     static NANOS_OF_OTHER_NODES: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Returns this thread's CPU time, excluding indexing time that was charged to the users whose writes caused it.
+/// Returns this thread's CPU time, excluding time charged to writers. A search may have to index pending writes first,
+/// and that work is charged to the users who made those writes.
 fn thread_cpu_nanos() -> u64 {
     os::clock::thread_cpu_nanos() - store::nanos_charged_to_writers()
 }

@@ -46,7 +46,8 @@ pub struct Cursor {
 
 /// The matching documents whose rows have not been loaded yet.
 struct PendingDocuments {
-    /// Document references, or plain keys if `rounds` is `None`.
+    /// Identifies the documents to load: references from the first round of a two-round aggregation (select, then
+    /// load), or plain keys if `rounds` is `None`.
     documents: ResultTable,
     /// The batch being loaded. It is kept until the load succeeds, so that it can be retried.
     next: ResultTable,

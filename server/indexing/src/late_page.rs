@@ -49,7 +49,8 @@ impl SearchService {
                 }
                 result => result?,
             };
-            // Keep the first search's scores, because a normalized score depends on the other matches.
+            // Keep the first search's scores. A normalized score depends on all matches, and the second search saw only
+            // the page's keys.
             loaded.take_scores(&page);
             let mut hits = loaded.hits;
             query.request.sort(&mut hits);

@@ -63,7 +63,8 @@ type Result<T> = std::result::Result<T, SearchError>;
 
 /// The number of searches per index that can wait for other nodes concurrently.
 const GATHER_THREADS_MAX: usize = 32;
-/// How often the indexer checks all indexes for expired keys, and for scans that ran out of memory.
+/// How often the `indexer` thread checks all indexes for expired keys, and tries to resume index builds that stopped
+/// for lack of memory.
 const INDEXER_TICK: Duration = Duration::from_secs(1);
 /// How long the indexer sleeps after catching up, to let changes accumulate. Without this delay, every write would have
 /// to wake it.

@@ -141,7 +141,8 @@ impl SearchService {
         !self.data.indexes().current().iter().any(|index| index.shares_contents(live))
     }
 
-    /// Waits until all earlier writes are indexed for the fields that the query needs. Returns the number of changes.
+    /// Waits until all earlier writes are indexed for the fields that the query needs. Returns the value of the index's
+    /// change counter at that point.
     fn catch_up_for<Q: ShardRequest>(
         &self,
         query: &Query<Q>,
@@ -157,8 +158,8 @@ impl SearchService {
         self.catch_up(&query.index, fields, scope, access, &query.deadline)
     }
 
-    /// Like [`Dataset::catch_up`](store::Dataset::catch_up), but fails if building a new index would exceed
-    /// `maxmemory`.
+    /// Waits until `index` includes all earlier writes, as [`Dataset::catch_up`](store::Dataset::catch_up) does. Fails
+    /// if the deadline passes, or if building a new index would exceed `maxmemory`.
     fn catch_up(
         &self,
         index: &LiveIndex,
@@ -190,7 +191,8 @@ impl SearchService {
     pub fn clear_backlog(self: &Arc<Self>, index: Arc<LiveIndex>, session: &mut Session) -> Result<()> {
         let deadline = Deadline::of_client(session, 0);
         self.submit(JobKind::ThisNode, Some(&index.clone()), session, move |searches, _| {
-            // If the scan runs out of memory, the command resumes anyway, and its search reports the error.
+            // A new index cannot finish scanning the existing keys if memory is short. In that case, unblock the client
+            // without waiting for the scan: its search will report the error.
             let fields = if searches.data.lacks_memory_for(&index) {
                 RequiredFields::Old
             } else {

@@ -11,9 +11,13 @@
 //!
 //! `balas restore` uses TEMPORARY and DEFINITION. `question` is the kind of request, such as SEARCH or AGGREGATE.
 //!
-//! An empty `slots` selects the receiver's own slots. The keys listed in the request are excluded from the search. The
-//! patterns are the user's ACL key patterns; their count is -1 if the user may read all keys. `nanos` is the CPU time
-//! spent on the response, which older releases neither send nor read.
+//! In the request, an empty `slots` selects the receiver's own slots. The listed keys are excluded from the search,
+//! because another shard has already counted them. The patterns are the user's ACL key patterns; their count is -1 if
+//! the user may read all keys.
+//!
+//! The response contains the shard's partial result, the slot ranges that it searched, its migrating slots with their
+//! targets, and the keys that it counted in those slots. `nanos` is the CPU time spent on the response, which older
+//! releases neither send nor read.
 
 use crate::cpu;
 use crate::shard_request::{KeySet, Query, ShardRequest};

@@ -46,8 +46,8 @@ impl SearchService {
         Slot::all().map(|slot| routing.owner(slot).map(|node| node.id)).collect()
     }
 
-    /// Like [`SearchService::write_here`], but first waits for any write pause or slot handover to end. Fails if the
-    /// index has been dropped or replaced.
+    /// Runs `write` with exclusive access through [`SearchService::write_here`], after waiting for any write pause or
+    /// slot handover to end. Fails if the index has been dropped or replaced.
     fn write_for(&self, index: &LiveIndex, mut write: impl FnMut() -> Result<Catalog>) -> Result<()> {
         let deadline = Deadline::after(PURGE_TIMEOUT_MS);
         loop {
@@ -71,7 +71,8 @@ impl SearchService {
     pub fn purge_here(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
         // Check that the index is idle only in the first step, because deleting a key resets the index's idle time.
         let mut must_be_overdue = why == RemovalReason::Expired;
-        // If the scan runs out of memory, pause it and free memory by deleting the keys found so far.
+        // The keys to delete come from the index, which may still be scanning preexisting keys. If that scan runs out
+        // of memory, pause it and free memory by deleting the keys found so far.
         let stops_scan = || self.data.lacks_memory_for(index) || self.is_gone(index);
         // Do not wait for the scan of preexisting keys if this index deletes only keys written since its creation.
         let fields = if index.definition.deletes_only_written_keys() {
@@ -180,8 +181,8 @@ impl SearchService {
         }
     }
 
-    /// Drops a TEMPORARY index if it is idle on all shards. In a cluster, does nothing unless this node owns the slot
-    /// that the index name hashes to.
+    /// Drops a TEMPORARY index if it is idle on all shards. In a cluster, only one master makes this decision: the
+    /// owner of the slot that the index name hashes to.
     fn drop_if_idle_everywhere(&self, index: &LiveIndex) -> Result<()> {
         let name = index.definition.name();
         let routing = self.routing();

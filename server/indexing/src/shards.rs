@@ -79,8 +79,8 @@ impl SearchService {
             SearchTarget::Here(access) => Ok(vec![Q::answer(self, query, None, access)?]),
             SearchTarget::AllShards { reads_here: true } if self.is_master_faster(&query.index) => {
                 match self.gather(query, false) {
-                    // The attempt that used the master failed. Fall back to this replica, even though it must catch up
-                    // on indexing first.
+                    // This replica queried its master because its own index is lagging, but the attempt failed. Search
+                    // locally after all, even though the index must catch up first.
                     Err(
                         SearchError::Silent { .. } | SearchError::Refused { .. } | SearchError::Unsettled,
                     ) => self.gather(query, true),
@@ -206,7 +206,8 @@ impl SearchService {
             let latest = set.get(index.definition.name()).filter(|latest| latest.shares_contents(index));
             match attempt(latest.unwrap_or(index)) {
                 Err(SearchError::OtherIndex) if latest.is_none() => return Err(SearchError::Unsettled),
-                // Retry on `OtherIndex` too: it means that this node will soon receive a newer definition.
+                // Retry on `OtherIndex` too. The other node has rejected this index version even after receiving this
+                // node's catalog, so it has a newer definition, which will soon arrive here.
                 Err(SearchError::Unsettled | SearchError::OtherIndex) => {}
                 result => return result,
             }

@@ -51,8 +51,9 @@ impl ChangeCoordinator {
         self.voter.lock().has_granted(version)
     }
 
-    /// Makes this replica refuse turns for all versions up to the current time. Versions are based on the wall clock,
-    /// so its master may already have granted any of them.
+    /// Makes this replica refuse turns for all versions up to the current time, in case it is promoted. Versions are
+    /// based on the wall clock, so its master may already have granted any of them, and no version may be granted
+    /// twice.
     pub(crate) fn follow_master(&self) {
         *self.voter.lock() = Voter::new(clock::now_ms());
     }
@@ -150,8 +151,8 @@ impl SearchService {
         self.turns.stats.get_or_init(|| self.stats.thread()).changes.add(count);
     }
 
-    /// Calls `write` with exclusive access, then merges the returned records into the catalog and logs them. Fails if
-    /// this node cannot currently accept writes.
+    /// Calls `write` with exclusive access, merges the returned records into the catalog, and propagates them to the
+    /// AOF and replicas. Fails if this node cannot currently accept writes.
     pub(crate) fn write_here(&self, write: impl FnOnce() -> Result<Catalog>) -> Result<()> {
         let exclusive = self.gate.enter_exclusive();
         if self.data.is_replica() || self.data.are_writes_paused() || self.data.loading().is_alone() {

@@ -214,8 +214,8 @@ impl Instruction {
     }
 }
 
-/// Rounds a size up to four significant bits, and packs it into a byte. Scripts can observe the rounding through
-/// `pairs` order and the length of a table with holes.
+/// Rounds a table size up to four significant bits, and packs it into a byte. The rounding must match Lua 5.1's,
+/// because a table's capacity affects `pairs` order and the length of a table with holes.
 pub(crate) fn pack_size(mut size: usize) -> u8 {
     let mut exponent = 1;
     while size >= 16 {

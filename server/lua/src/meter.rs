@@ -88,14 +88,15 @@ impl Meter {
         self.used_bytes.set(self.used_bytes.get() - bytes);
     }
 
-    /// Lowers the GC threshold by `bytes`. This lets a new object bring the next collection closer even if it reuses
-    /// memory already counted in `used_bytes`.
+    /// Brings the next collection closer by lowering the GC threshold by `bytes`. This is needed for an object that
+    /// fills a free arena slot: the slot is already counted, so `used_bytes` does not grow.
     #[inline]
     pub(crate) fn hasten_collection(&self, bytes: usize) {
         self.threshold_bytes.set(self.threshold_bytes.get().saturating_sub(bytes));
     }
 
-    /// Postpones collection until half of the memory limit is used.
+    /// Implements `collectgarbage("stop")`. Collection is only postponed until half of the memory limit is used, rather
+    /// than disabled.
     pub(crate) fn stop_collector(&self) {
         self.restart_collector();
         let threshold = self.threshold_bytes.get();

@@ -4,9 +4,9 @@ use std::fmt;
 
 /// A NaN-boxed Lua value.
 ///
-/// A number is stored as its IEEE 754 bits. Every other value is a NaN that arithmetic never produces, with a tag in
-/// the upper half and a handle in the lower half. Checking an arithmetic result for NaN therefore also checks both
-/// operands' types.
+/// A number is stored as its IEEE 754 bits. Every other value is a NaN that arithmetic on numbers never produces, with
+/// a tag in the upper half and a handle in the lower half. NaNs propagate through arithmetic, so a result that is not
+/// NaN proves that both operands were numbers.
 #[derive(Clone, Copy)]
 pub struct Value(u64);
 
@@ -203,7 +203,8 @@ impl Value {
         (STR_TAG..=THREAD_TAG).contains(&self.tag())
     }
 
-    /// Returns a tombstone for this key. It equals no live value, but lets `next` find the key's position.
+    /// Returns the tombstone that the garbage collector stores in place of a removed table key, whose object may be
+    /// freed. The tombstone equals no live value, but still lets `next` continue a traversal from that key.
     #[inline]
     pub(crate) fn to_dead_key(self) -> Value {
         if self.is_object() { Value(self.0 | DEAD_BIT) } else { self }
@@ -244,7 +245,8 @@ impl From<f64> for Value {
 impl From<usize> for Value {
     #[inline]
     fn from(number: usize) -> Value {
-        // Convert through `i64`, because a signed conversion to `f64` takes only one instruction.
+        // Convert through `i64`, because a signed conversion to `f64` takes only one instruction. The `table` library
+        // also relies on this to recover negative indexes that it has cast to `usize`.
         Value::ordinary(number as i64 as f64)
     }
 }

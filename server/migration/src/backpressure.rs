@@ -58,7 +58,8 @@ impl JobContext<'_> {
             .filter(|_| !self.data.is_replica() && !self.data.are_writes_paused())
     }
 
-    /// Like [`JobContext::enter`], but waits while writes are paused. Returns an error if the migration has failed.
+    /// Starts a step that modifies keys, waiting for as long as writes are paused. The returned guard blocks exclusive
+    /// access to the server. Returns an error if the migration has failed.
     pub(crate) fn await_step(&self) -> Result<OrderedGuard<'_, ()>, Failure> {
         let mut backoff = Backoff::default();
         loop {

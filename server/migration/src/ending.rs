@@ -80,8 +80,8 @@ impl JobContext<'_> {
     fn announce_end(&self, has_moved: bool) {
         let imports = self.data.imports();
         let name = self.job.name.as_bytes();
-        // After a restart or a full sync, this node does not know which imports were announced. If it inherited the
-        // import instead of starting it, assume that the import was announced.
+        // After a restart or a full sync, this node does not know which imports were announced. If it took over an
+        // unfinished import after a restart or failover, assume that the import was announced.
         let is_inherited = matches!(self.job.failure(), Some(Failure::Inherited));
         if imports.contains(name) || is_inherited && self.has_valkey_replicas() {
             let state: &[u8] = if has_moved { b"SUCCESS" } else { b"FAILED" };

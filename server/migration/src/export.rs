@@ -177,8 +177,9 @@ impl Export<'_> {
         cluster.with(|machine, cx| machine.hold_slots(cx, name));
         self.forward_until(|export| export.task.is_held())?;
         job.set_state(State::FailoverPaused);
-        // Wait until the last writes are committed. A node that gives away its last slot becomes a replica, and could
-        // then no longer acknowledge those writes to its clients.
+        // Wait until the last writes are forwarded to the target, and committed (confirmed by this node's replicas, if
+        // replies have to wait for that). A node that gives away its last slot becomes a replica, and could then no
+        // longer acknowledge those writes to its clients.
         let end = data.log().end();
         let ticket = data.commits().ticket_for_all(data.log());
         self.forward_until(|export| {
@@ -209,9 +210,10 @@ impl Export<'_> {
             }
             if !is_late && self.out.watch.is_overdue() {
                 is_late = true;
-                // The slots have been held for too long, so try to abort. With a Balas target, that may still be
-                // possible, because it gets the slots only after responding on the cluster bus. For any other target,
-                // half-close the connection to make it either take the slots or disconnect.
+                // The slots have been held for too long, so try to abort. That may still be possible with a Balas
+                // target, which does not own the slots until a further exchange over the cluster bus. Any other target
+                // may take them as soon as it reads FAILOVER-GRANTED, so half-close the connection to make it either
+                // take the slots or disconnect.
                 task.give_up(Failure::HoldTimeout);
                 if !link.peer.is_balas {
                     link.socket.end_output();

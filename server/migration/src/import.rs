@@ -1,5 +1,5 @@
-//! The target side of a migration: applies the source's commands to slots that are hidden from clients, and logs them
-//! for the replicas and the AOF.
+//! The target side of a migration: applies the source's commands to slots that are hidden from clients, and propagates
+//! the commands to the replicas and the AOF.
 
 use crate::JobContext;
 use crate::job::{Failure, State, log_job};
@@ -71,8 +71,8 @@ struct Import<'t> {
     progress: Option<(CatchUpProgress, i64)>,
     /// The replicas that have not reached `snapshot_end` in time.
     lagging: Vec<String>,
-    /// The dataset's change count at the end of the snapshot, which an RDB save must cover. `is_saving` is set once the
-    /// import has started that save.
+    /// The dataset's change count at the end of the snapshot. An RDB file saved at this count or later contains the
+    /// imported snapshot. `is_saving` is set once the import has started such a save.
     changes_to_save: u64,
     is_saving: bool,
     /// The lowest estimate so far of the additional memory that the search indexes need, and when it was made.
@@ -160,9 +160,9 @@ impl Import<'_> {
         let JobContext { job, data, cluster, .. } = self.task;
         let mut pace = Throttle::default();
         self.link.write_unchecked(b"+OK\r\n")?;
-        // A promoted replica must know about the import in order to delete the imported keys. Replicas learn of it over
-        // the cluster bus, which can be slower than the replication stream, so wait for their confirmation before
-        // applying any keys.
+        // If this node fails during the import, the replica that replaces it has to delete the partially imported keys,
+        // so it must know about the import. Replicas learn of it over the cluster bus, which can be slower than the
+        // replication stream, so wait for their confirmation before applying any keys.
         let mut backoff = Backoff::default();
         while self.task.stage() != Some((Stage::Importing, true)) {
             self.task.check()?;
@@ -228,8 +228,8 @@ impl Import<'_> {
         }
         job.set_state(State::FailoverGranted);
         self.await_shard()?;
-        // From here on, the memory limit applies to clients again: the import cannot be aborted to free its keys until
-        // ownership is decided.
+        // Enforce the memory limit on clients again. Until now, running out of memory would abort the import and free
+        // its keys. From here on, the keys must be kept until ownership is decided.
         self.eviction_pause = None;
         let has_stock_peer = !self.link.peer.is_balas;
         cluster.with(|machine, cx| machine.prepare_import(cx, &job.name, has_stock_peer));
@@ -259,8 +259,8 @@ impl Import<'_> {
         let mut backoff = Backoff::default();
         while let Some((Stage::Prepared, _)) = self.task.stage() {
             if let Err(failure) = self.link.receive(0).and_then(|_| self.link.next_message()) {
-                // A Redis or Valkey source may resume serving the slots, so abort. With a Balas source, only record the
-                // failure: ownership can still be decided over the cluster bus.
+                // The connection has failed. A Redis or Valkey source may then resume serving the slots, so abort. With
+                // a Balas source, only record the failure: ownership can still be decided over the cluster bus.
                 return if self.link.peer.is_balas {
                     self.task.job.fail(failure)
                 } else {

@@ -52,7 +52,7 @@ pub struct Migrations {
     cluster: Arc<Cluster>,
     /// The jobs, newest first. Lock order: take this lock before the cluster state machine's lock.
     jobs: Mutex<VecDeque<Arc<Job>>>,
-    /// Counters from finished threads, kept for reuse.
+    /// Per-thread statistics counters from finished migration threads, kept for reuse.
     idle_stats: Mutex<Vec<Arc<ThreadStats>>>,
     gains: Mutex<SlotGainSaver>,
     totals: Mutex<MigrationTotals>,
@@ -220,7 +220,8 @@ impl Migrations {
             })
     }
 
-    /// Starts jobs for migrations inherited through a restart or failover, and prunes old jobs.
+    /// Starts a job to finish each inherited migration (one that a restart or failover left unfinished), and prunes old
+    /// jobs.
     pub fn cron(self: &Arc<Self>) {
         let settings = self.config.settings_shared();
         self.gains.lock().cron(self.cluster.routing(), &settings, &self.data, &self.disk);
@@ -234,9 +235,9 @@ impl Migrations {
         if !self.cluster.has_transfers() || self.data.is_replica() || self.data.loading().is_alone() {
             return;
         }
-        // Read the running jobs before the state machine's transfers. A transfer without a running job counts as
-        // inherited, so in the opposite order, a migration that finished between the two reads would look inherited.
-        // This order is safe because a job outlives its transfer.
+        // The cluster state machine records each migration as a transfer, and a transfer without a running job counts
+        // as inherited. Read the jobs first: in the opposite order, a migration that finished between the two reads
+        // would look inherited. This order is safe because a job outlives its transfer.
         let running: Vec<MigrationId> =
             jobs.iter().filter(|job| job.is_running()).map(|job| job.name).collect();
         let mut inherited: Vec<Transfer> =

@@ -28,7 +28,8 @@ pub(crate) const USAGE: &str = "balas-usage";
 /// Prefixes of the CAPA arguments that report the [`MemorySize`] of the source's keys.
 pub(crate) const BYTES: &str = "balas-bytes=";
 pub(crate) const VOLATILE_BYTES: &str = "balas-volatile-bytes=";
-/// Like `BYTES` and `VOLATILE_BYTES`, but for the sizes that apply if the target compresses strings.
+/// Prefixes of the CAPA arguments that report the size of the keys as the source stores them, with strings compressed.
+/// A target that compresses strings uses these instead of the uncompressed `BYTES` and `VOLATILE_BYTES`.
 pub(crate) const STORED_BYTES: &str = "balas-stored-bytes=";
 pub(crate) const STORED_VOLATILE_BYTES: &str = "balas-stored-volatile-bytes=";
 /// The prefix of the CAPA argument that reports the latest version of the source's search index catalog.

@@ -70,7 +70,8 @@ impl JobContext<'_> {
         let has_limit = self.data.lacks_room_for(u64::MAX);
         let settings = self.settings();
         let is_volatile = settings.maxmemory_policy.is_volatile();
-        // A new node has no volatile keys of its own, but can count on evicting the imported ones later.
+        // A `volatile-*` policy only evicts keys with an expiry time, and a new node has none. If such keys make up at
+        // least half of the import's size, count on evicting them once this node owns the slots.
         let brings_reserve = is_volatile
             && MemoryLimitAction::of(self.data, &settings) == MemoryLimitAction::Evict
             && announced.volatile_bytes >= announced.bytes / 2;

@@ -127,8 +127,9 @@ impl<'l> PendingWrites<'l> {
     }
 }
 
-/// Extracts SPEXPIREAT from the EVAL wrapper that lets older servers ignore it. A target that lacks the command must
-/// fail the migration instead of silently losing the expiry.
+/// Returns the bare command if `argv` is an SPEXPIREAT wrapped in EVAL. The write log uses that wrapper so that servers
+/// without SPEXPIREAT can ignore it. A migration sends the bare command, so that such a target fails the migration
+/// instead of silently losing the expiry.
 fn unwrapped_expiry(argv: Argv<'_>) -> Option<Vec<u8>> {
     let plan = WrappedCommand::of(argv).filter(|plan| plan.first.as_argv().name() == b"SPEXPIREAT")?;
     let mut command = Vec::new();

@@ -32,7 +32,7 @@ pub struct InSyncReport {
     pub status: &'static str,
     /// The replicas in the in-sync set: their node IDs in a cluster, and otherwise their addresses.
     pub replicas: Vec<String>,
-    /// Why the durability guarantee does not hold, or why the shard is waiting.
+    /// Why a failover could lose acknowledged writes, or why the shard is waiting.
     pub warning: Option<String>,
 }
 

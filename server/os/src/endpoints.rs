@@ -1,6 +1,8 @@
-//! Disables fast failover on systems where a TCP reset can look like an orderly close. Fast failover treats an orderly
-//! close as proof that the peer has exited, but only if both ends compute the same digest of the connection's
-//! addresses.
+//! Disables fast failover on systems where a TCP reset can look like an orderly close.
+//!
+//! Fast failover treats an orderly close as proof that the peer has exited, instead of waiting for a timeout. That is
+//! only valid on a direct connection, because a proxy can also close one. To detect a proxy, both ends compute a digest
+//! of the connection's addresses, and trust a close only if the digests match.
 
 use protocol::link::EndpointsDigest;
 use std::hash::{BuildHasher, RandomState};

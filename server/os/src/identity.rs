@@ -75,7 +75,7 @@ pub fn error_text(of_redis: &[u8]) -> Vec<u8> {
         .map_or(of_redis.to_vec(), |text| reworded(text, texts::ERRORS).as_bytes().to_vec())
 }
 
-/// Like [`error_text`], for an error reply.
+/// Rewords an error reply for the configured identity, keeping its kind.
 pub fn error_reply(of_redis: ReplyError) -> ReplyError {
     ReplyError::new(error_text(of_redis.as_bytes())).with_kind(of_redis.kind())
 }

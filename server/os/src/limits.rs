@@ -66,8 +66,8 @@ pub fn raise_open_files(maxclients: usize) -> Result<(), usize> {
     if now >= wanted { Ok(()) } else { Err(now.saturating_sub(RESERVED_FILES) as usize) }
 }
 
-/// Like [`raise_open_files`], for startup. Logs the result, and returns the number of clients that fit. Fails if none
-/// do.
+/// Raises the open file limit at startup to fit `maxclients` connections. Logs the result, and returns the number of
+/// clients that fit. Fails if none do.
 pub fn open_files_at_start(maxclients: usize) -> Result<usize, String> {
     let before = getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft);
     let wanted = maxclients as u64 + RESERVED_FILES;

@@ -100,7 +100,8 @@ pub fn configure(settings: &Settings) {
     LEVEL.store(level, Ordering::Relaxed);
 }
 
-/// Like [`configure`], for a configuration check, which prints startup warnings regardless of `loglevel`.
+/// Applies the log settings for a run that only checks the configuration. The level is always `warning`, so that
+/// startup warnings are printed regardless of `loglevel`.
 pub fn configure_for_check(settings: &Settings) {
     configure(settings);
     LEVEL.store(Level::Warning as u8, Ordering::Relaxed);

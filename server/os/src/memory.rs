@@ -30,9 +30,10 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 const LINES: usize = 256;
 /// The index of the counter shared by threads that have none of their own.
 const SHARED: usize = LINES - 1;
-/// A special value that replaces a thread's counter index while the thread runs a [search](as_search).
+/// A special value that replaces a thread's counter index while the thread runs a [search](as_search), such as
+/// FT.SEARCH. A search's temporary memory is tracked separately, because it does not count toward `maxmemory`.
 const SEARCHING: usize = LINES;
-/// A search updates the shared counters only when its usage has changed by this much.
+/// A search updates the shared counter and `SEARCHES` only when its memory usage has changed by this much.
 const SEARCH_STEP_BYTES: i64 = 16 << 10;
 /// The number of threads that get their own counter automatically. Counters are never released, and [`used_bytes`]
 /// reads them all, so short-lived threads must not exhaust them.
@@ -151,8 +152,8 @@ fn allocate_large(bytes: usize, is_zeroed: bool) -> *mut u8 {
 
 // SAFETY: every request is forwarded either to mimalloc, with at least the requested size and alignment, or to the
 // operating system, whose mappings are page-aligned. A block's layout determines which of the two it came from. A
-// `Plain` block is allocated with its counted size, so when reused from the `spares` cache, it fits any layout with the
-// same counted size. Counting only touches atomics and const-initialized thread-locals, and never allocates.
+// `Plain` block is allocated with its counted size, so when reused from `block_cache`, it fits any layout with the same
+// counted size. Counting only touches atomics and const-initialized thread-locals, and never allocates.
 unsafe impl GlobalAlloc for CountingAllocator {
     #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -323,7 +324,7 @@ pub fn release_free_pages() {
 }
 
 fn collect(purges: bool) {
-    // SAFETY: spare blocks come from mimalloc and are not in use. `mi_collect` has no preconditions.
+    // SAFETY: cached blocks come from mimalloc and are not in use. `mi_collect` has no preconditions.
     unsafe {
         std::iter::from_fn(block_cache::take_any).for_each(|block| mi::mi_free(block.as_ptr().cast()));
         mi::mi_collect(purges);

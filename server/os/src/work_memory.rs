@@ -54,7 +54,7 @@ impl MemoryAccount {
     }
 }
 
-/// A guard that counts bytes in an [`MemoryAccount`] until it is dropped.
+/// A guard that counts bytes in a [`MemoryAccount`] until it is dropped.
 pub struct MemoryCharge {
     account: &'static MemoryAccount,
     bytes: usize,

@@ -20,7 +20,7 @@ pub struct ConnectOptions<'a> {
 }
 
 impl<'a> ConnectOptions<'a> {
-    /// Returns a route with the same settings as a replica's connection to its master.
+    /// Returns the options that a replica would use to connect to its master: TLS follows `tls-replication`.
     pub fn to_node(host: &'a str, port: u16, settings: &Settings) -> ConnectOptions<'a> {
         ConnectOptions { host, port, is_encrypted: settings.tls.replication, timeout: Duration::from_secs(5) }
     }

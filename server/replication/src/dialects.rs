@@ -8,7 +8,7 @@
 //! | a command from this node's master | it is disconnected before the command, and continues with a full sync |
 //! | a command in the backlog | it gets a full sync instead of a partial resync |
 //! | a module's data type | as in row 1 for Balas, which reports its modules, and as in row 2 for other servers |
-//! | field or member expiry | this node logs it [in a script](persistence::aof::wrapped), which the replica ignores |
+//! | field or member expiry | it is propagated [in a script](persistence::aof::wrapped), which the replica ignores |
 //!
 //! Row 3 is needed because this node, as a replica, must forward its master's stream unchanged to preserve the offsets.
 //!
@@ -205,8 +205,9 @@ impl ReplicaDialects {
 /// Whether a replica can apply an entry of the log.
 fn applies(dialect: Dialect, entry: LogEntry<'_>) -> bool {
     let is = |name: &[u8]| entry.argv.name().eq_ignore_ascii_case(name);
-    // Allow these commands, because a replica treated as Redis 7.2 may actually be 7.4. A real 7.2 replica misses only
-    // the change to the field's expiry.
+    // HPEXPIREAT and HPERSIST need Redis 7.4. Allow them anyway, because a replica treated as Redis 7.2 may actually be
+    // 7.4. A real 7.2 replica misses only the change to the field's expiry. Inside a transaction, however, an unknown
+    // command would abort the other commands too.
     let is_harmless =
         dialect == Dialect::Redis72 && !entry.in_transaction && (is(b"HPEXPIREAT") || is(b"HPERSIST"));
     let rules =
@@ -312,7 +313,7 @@ impl Replication {
     }
 
     /// Called when a snapshot for `clients` starts. If Redis 7.2 could not load it, treats the replicas of unknown
-    /// version as Redis 7.4.
+    /// version as Redis 7.4, because an older replica will fail the sync and never apply the commands that follow.
     pub(crate) fn note_snapshot_for(&self, _: ExclusiveProof<'_>, clients: impl Iterator<Item = u64>) {
         if Dialect::Redis72.first_unfit_key(self.data.keyspace()).is_none() {
             return;
@@ -326,7 +327,8 @@ impl Replication {
         }
     }
 
-    /// Whether the commands of a feature must be logged [in a script](persistence::aof::wrapped).
+    /// Whether the commands of a feature must be propagated [in a script](persistence::aof::wrapped), so that replicas
+    /// without the feature can ignore them.
     pub fn wraps(&self, feature: &Feature) -> bool {
         self.dialects.all_present().any(|dialect| !feature.is_in(dialect)) && can_wrap()
     }

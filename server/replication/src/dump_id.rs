@@ -27,8 +27,8 @@ impl DumpId {
             DumpId::Content => {
                 let mut tail = vec![0; len.min(TAIL_BYTES) as usize];
                 file.read_exact_at(&mut tail, len.saturating_sub(TAIL_BYTES)).ok()?;
-                // Reverse the bytes. Otherwise, the checksum would be 0 for every small file, because the file ends
-                // with its own CRC.
+                // Reverse the bytes first. An RDB file ends with its own CRC, and the CRC of any data followed by its
+                // CRC is 0, so every file of up to `TAIL_BYTES` would otherwise get the same checksum.
                 tail.reverse();
                 Some(format!("{len}:{:x}", persistence::crc64::crc64(0, &tail)))
             }

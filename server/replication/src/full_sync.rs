@@ -361,7 +361,7 @@ impl Replication {
         let eof_mark = random::hex(MARK_LEN);
         let is_wanted = || self.is_full_sync_wanted();
         let group = RefCell::new(group);
-        // `take` calls `begin` first, and then `send_header` with the offset.
+        // `snapshots().take` below calls `begin` first, and then `send_header` with the snapshot's replication offset.
         let send_header = |offset| {
             self.announce(&mut group.borrow_mut(), offset);
             let mut fanout = FanoutWriter::new(self, group.take());
@@ -406,7 +406,7 @@ impl Replication {
         let is_wanted = || self.is_full_sync_wanted();
         let mut changes = 0;
         let mut suits_dir = false;
-        // `take` calls `begin` first, and then `create` with the offset.
+        // `snapshots().take` below calls `begin` first, and then `create` with the snapshot's replication offset.
         let create = |offset| {
             self.announce(&mut group.borrow_mut(), offset);
             let claim = self.disk.snapshots().claim_files();

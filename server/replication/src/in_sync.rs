@@ -42,11 +42,13 @@ pub(crate) struct InSyncState {
     /// On a replica: an offset that was not yet on disk when GETACK arrived, and must be acknowledged again after the
     /// fsync. 0 if there is none.
     owed_offset: AtomicU64,
-    /// On a replica: the monotonic time until which it counts as busy applying a write from its master.
+    /// On a replica: the monotonic time until which it counts as busy applying a write from its master. A synchronous
+    /// master keeps waiting for a busy replica instead of treating it as unresponsive.
     pub(crate) applies_until_ms: AtomicI64,
     /// The thread that applies the master's writes.
     pub(crate) applying_thread: AtomicU32,
-    /// On a replica: whether acknowledgments may include the SAFE field, which only a Balas master understands.
+    /// On a replica: whether acknowledgments may include the SAFE field, which only a Balas master understands. SAFE is
+    /// the offset up to which writes are as durable as the fsync policy requires.
     pub(crate) tells_safe_offset: AtomicBool,
     /// Whether this node's dataset still has every write that the node has acknowledged. This field and
     /// `must_keep_data` mirror the `Machine` methods of the same names, so that they can be read without the cluster
@@ -65,8 +67,8 @@ impl Replication {
         self.in_sync.asked_offset.fetch_max(self.data.log().append_transient(GETACK), Relaxed);
     }
 
-    /// Like [`Replication::request_acks`], but for background threads. Does nothing on a replica, or if `may_append`
-    /// returns false. No thread can have exclusive access while `may_append` runs.
+    /// Asks the replicas to acknowledge their offsets immediately, from a background thread. Does nothing on a replica,
+    /// or if `may_append` returns false. No thread can have exclusive access while `may_append` runs.
     pub fn request_acks_if(&self, may_append: impl FnOnce() -> bool) {
         // Block role changes: a replica must not append to its master's stream.
         let _no_exclusive = self.gate.enter_background();

@@ -1,9 +1,10 @@
 //! Prevents JSON writes from reaching write log readers that would [interpret them differently](protocol::json_rules).
 //!
-//! A master logs each write in a form that all its readers understand. A replica cannot do so, because it forwards its
-//! master's stream. Instead, it *marks* each write with the semantics that apply (Redis or Valkey), and disconnects
-//! sub-replicas that would use the wrong semantics. `dialects.rs` handles Redis and Valkey sub-replicas. This file
-//! handles Balas releases that do not support marks.
+//! Redis and Valkey give some JSON commands different semantics. A master propagates each write in a form that all its
+//! readers understand. A replica cannot do so, because it forwards its master's stream and must preserve the offsets.
+//! Instead, it *marks* each write with the semantics that apply (Redis or Valkey), and disconnects sub-replicas that
+//! would use the wrong semantics. `dialects.rs` handles Redis and Valkey sub-replicas. This file handles Balas releases
+//! that do not support marks.
 
 use crate::Replication;
 use os::log;
@@ -54,7 +55,7 @@ pub(crate) fn ignores_marks(said: &ReplicaHandshake) -> bool {
 }
 
 impl Replication {
-    /// Whether JSON writes must be logged in a form that Valkey replays correctly.
+    /// Whether JSON writes must be propagated in a form that Valkey replays correctly.
     #[inline]
     pub fn has_valkey_reader(&self) -> bool {
         self.dialects.json.of_valkey.load(Relaxed) > 0 || self.dialects.has_fork(ServerFamily::Valkey)

@@ -108,11 +108,13 @@ pub struct Replication {
     link_down_since_ms: AtomicI64,
     /// Whether this process has synced with the current master and has not discarded that dataset since.
     ever_synced: AtomicBool,
-    /// The offset at which [`Replication::is_catching_up_after_start`] becomes false.
+    /// After this replica restarts from its AOF: the master's offset when the replica reconnected. Pub/Sub messages
+    /// before that offset may already have been delivered before the restart.
     catches_up_at: AtomicU64,
     /// When the backlog was last in use, as a [`clock::steady_ms`] timestamp. `repl-backlog-ttl` counts from this time.
     backlog_used_ms: AtomicI64,
-    /// When [`Replication::awaits_balancer`] becomes false, as a [`clock::steady_ms`] timestamp.
+    /// Until this [`clock::steady_ms`] timestamp, a load balancer may still consider this node the master, based on its
+    /// last health check.
     balancer_due_ms: AtomicI64,
     watched: Option<Mutex<sentinel::SentinelWatch>>,
     /// When writes began waiting for the Sentinels to confirm this node as master, as a [`clock::steady_ms`] timestamp.
@@ -120,7 +122,9 @@ pub struct Replication {
     /// Whether the `roll-call` thread is running. When this server loses its Sentinels, that thread announces the
     /// server to its former peers.
     is_in_roll_call: AtomicBool,
-    /// See [`SentinelMonitoring::note_login`].
+    /// Whether this node's `requirepass` is also valid on its master, and so can stand in for an unset `masterauth`.
+    /// True if the master was chosen by a Sentinel logged in as the default user, because a Sentinel uses one password
+    /// for all servers.
     shares_password: AtomicBool,
     recorder: recorder::RestartRecorder,
     in_sync: in_sync::InSyncState,
@@ -344,8 +348,8 @@ impl Replication {
         self.good_replicas.store(good, Ordering::Relaxed);
     }
 
-    /// Copies the real server's count of good replicas into a sandbox, so that `min-replicas-to-write` behaves the same
-    /// in both.
+    /// Copies the real server's count of good replicas into a script sandbox, which is a temporary server with no
+    /// replicas of its own. This makes `min-replicas-to-write` behave the same in both.
     pub fn copy_good_replicas(&self, original: &Replication) {
         self.good_replicas.store(original.good_replicas(), Ordering::Relaxed);
     }

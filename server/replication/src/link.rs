@@ -179,8 +179,10 @@ impl LinkAttempt<'_> {
         };
         keeping_alive(&mut wire, |_| self.keep_files(verdict.lineage(), true))?;
         replication.link_state.store(LinkState::Sync);
-        // An election sets `must_keep_data` and then reads the link state, while this thread sets the link state and
-        // then reads `must_keep_data`. The fence ensures that at least one side sees the other's write and backs off.
+        // A full sync discards the dataset, so it must not overlap with a failover election in which this replica is a
+        // candidate. An election sets `must_keep_data` and then reads the link state, while this thread sets the link
+        // state and then reads `must_keep_data`. The fence ensures that at least one side sees the other's write and
+        // backs off.
         std::sync::atomic::fence(Ordering::SeqCst);
         if replication.in_sync.must_keep_data.load(Ordering::SeqCst) {
             return Err(sync_error("This replica is a failover candidate, so it keeps its data."));
@@ -196,8 +198,9 @@ impl LinkAttempt<'_> {
     /// Checks that the server is the expected master, and that its dataset may replace this node's.
     fn check_master(&self, wire: &mut PeerConnection<'_>, is_balas: bool) -> io::Result<MasterCheckResult> {
         let data = &self.replication.data;
-        // Take exclusive access to wait for running commands: the transaction that changed the master or killed the
-        // link may still be appending to the log.
+        // Take exclusive access to wait for running commands. This attempt may have been triggered by REPLICAOF or
+        // CLIENT KILL inside a transaction that is still appending to the log, in which case this node's offset is not
+        // final yet.
         let exclusive = self.enter_exclusive()?;
         if self.replication.failover.asks_target() {
             return Ok(MasterCheckResult::Acceptable(Lineage::default()));

@@ -214,8 +214,10 @@ impl LinkAttempt<'_> {
     }
 
     /// Whether a server with this replication ID and offset has started from scratch. A different ID is not enough: a
-    /// server that only changed its ID keeps its offset, so the offset must also be lower than this node's. If both
-    /// offsets are 0, `is_unused` decides. It means that the server has no keys or has never had a replica.
+    /// server that only changed its ID keeps its offset, so the offset must also be lower than this node's.
+    ///
+    /// If both offsets are 0, the server counts as new only if `is_unused` is set, meaning that it has no keys or has
+    /// never had a replica.
     fn is_new_history(&self, replid: &str, offset: u64, is_unused: bool) -> bool {
         let data = &self.replication.data;
         replid != data.history().ids().replid && (offset == 0 && is_unused || offset < data.log().end())

@@ -24,7 +24,8 @@ pub(crate) struct RestartRecord {
     pub source: Option<String>,
     /// The offset at which this node was promoted. Meaningful only if there is a predecessor.
     pub promoted_at: u64,
-    /// This master has restarted from old files, and may still lack writes. Saving the dataset again does not clear this.
+    /// This master has restarted from old files, and may still lack writes. Saving the dataset does not clear the flag,
+    /// because the new files would lack the same writes.
     pub may_lack_data: bool,
     /// The files contain every write that this node acknowledged in its synchronous shard, even after a power failure.
     pub is_intact: bool,
@@ -43,8 +44,8 @@ pub(crate) struct RestartRecord {
     pub served_ms: Option<i64>,
     /// This node is a master, or is a former master that has not accepted another master's data.
     pub was_master: bool,
-    /// `replicas` lists exactly the replicas that were connected at shutdown, so no unlisted server can have won a fast
-    /// failover.
+    /// `replicas` lists exactly the replicas that were connected at shutdown. So no unlisted server can have been
+    /// promoted by a fast failover, which the Sentinels start as soon as they see the master exit.
     pub has_final_replicas: bool,
     /// Persistence is disabled on this node, its master and all its replicas.
     pub is_cache: bool,
@@ -59,7 +60,8 @@ pub(crate) struct RestartRecord {
     /// This server's most recent replicas, if it is monitored by Sentinel. After a restart, they are named in log
     /// messages while the server waits for them.
     pub replicas: Vec<Address>,
-    /// See [`SentinelMonitoring::note_login`](super::SentinelMonitoring::note_login).
+    /// This node's `requirepass` is also valid on its master, so it can stand in for an unset `masterauth`.
+    /// [`SentinelMonitoring::note_login`](super::SentinelMonitoring::note_login) explains when that holds.
     pub shares_password: bool,
 }
 
@@ -92,8 +94,8 @@ impl RestartRecord {
         let point = self.point_of(files);
         let mut lineage = Lineage { has_keys, ..self.lineage.clone() };
         match (files, &point) {
-            // The AOF may have commands after its last offset annotation, so keep any later terms that could have
-            // written them.
+            // The AOF's position comes from its last offset annotation, and more commands may follow that annotation.
+            // Those commands could belong to later terms, so keep the later terms in the lineage.
             (StartupFiles::Aof { quiet: None, .. }, Some(point)) if lineage.find(&point.replid).is_some() => {
                 let newest = lineage.terms.last_mut().filter(|term| term.replid == point.replid);
                 if let Some(term) = newest {

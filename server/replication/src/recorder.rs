@@ -2,10 +2,10 @@
 //! record describes the data files and the dataset's *lineage*: the sequence of replication IDs that it has had.
 //!
 //! A master that may have lost writes in a restart begins a *provisional* term (replication ID). Until the term is
+//! *settled*, a replica with newer data can *object*: it refuses to sync, so that it can take over.
 //!
 //! A dataset is *blank* if its shard has never had any data. Files are *intact* if they contain every write that this
 //! node acknowledged under synchronous replication.
-//! *settled*, a replica with newer data can *object*: it refuses to sync, so that it can take over.
 
 use crate::Replication;
 use crate::dump_id::DumpId;
@@ -69,7 +69,8 @@ struct RecorderState {
     /// timestamps.
     first_write_ms: Option<i64>,
     objected_ms: Option<i64>,
-    /// The value for [`RestartRecord::empty_at`], and the dataset's change count at that position.
+    /// The last replication position at which this master's dataset was seen to be empty, and the dataset's change
+    /// count at that position.
     empty: Option<(Term, u64)>,
     /// The Sentinels' restart rules, as last saved.
     saved_rules: Option<RestartRules>,
@@ -79,9 +80,9 @@ struct RecorderState {
     has_persistent_peer: Option<bool>,
     /// The dataset [is blank](Lineage::is_blank) until its change count exceeds this value.
     blank_until: Option<u64>,
-    /// The value for [`RestartRecord::replicas`].
+    /// The addresses of the replicas that have most recently connected to this process.
     replicas: Vec<Address>,
-    /// The value for [`RestartRecord::sync_file`].
+    /// The size and modification time of the RDB file that a full sync left on a node without persistence.
     sync_file: Option<String>,
 }
 
@@ -249,8 +250,8 @@ impl Replication {
         }
         let is_restored = restart.lineage.start == FileOrigin::Restored && !self.is_replica();
         self.recorder.has_intact_files.store(is_intact || is_restored, Ordering::Relaxed);
-        // Add a placeholder term: if this node crashed before recording its promotion, the AOF may contain writes from
-        // an unrecorded term.
+        // If the record says replica but this node starts as a master, it crashed before recording its promotion. The
+        // AOF may then contain writes from an unrecorded term, so add a placeholder for that term.
         let was_replica = last.source.is_some() && last.promoted_at == 0;
         if was_replica && !self.is_replica() && matches!(files, StartupFiles::Aof { quiet: None, .. }) {
             restart.lineage.push(Term::new(random::hex(40), 0));
@@ -273,8 +274,8 @@ impl Replication {
             have_new_writes: false,
         };
         if !self.is_replica() {
-            // If this node may have lost data, wait for the master that it replaced. That is pointless in a shard
-            // without persistence, where that master lost its data when it exited.
+            // If this node may have lost data, wait for the master that it replaced, which may still have that data.
+            // Waiting is pointless in a shard without persistence, where that master lost its data when it exited.
             let awaits_predecessor = may_lack_data && settings.cluster_enabled && !last.is_cache;
             (target.source, target.served_ms) =
                 (last.source.clone().filter(|_| awaits_predecessor), last.served_ms);
@@ -348,7 +349,7 @@ impl Replication {
         Lineage { is_blank: self.is_blank(), ..self.data.lineage(has_keys) }
     }
 
-    /// See [`Lineage::is_blank`].
+    /// Whether the dataset is empty and its shard has never had any data.
     fn is_blank(&self) -> bool {
         let until = self.recorder.notes.lock().blank_until;
         until.is_some_and(|changes| self.data.changes() <= changes) && !self.has_data()
@@ -376,8 +377,11 @@ impl Replication {
         !self.awaits_replicas() && self.data.changes() != self.recorder.notes.lock().changes
     }
 
-    /// Whether this cluster master has yet to serve its slots after a restart. Such a master already accepts functions
-    /// and index definitions, but they must not count as data, or a replica could discard its keys in their favor.
+    /// Whether this cluster master has yet to serve its slots after a restart.
+    ///
+    /// Such a master already accepts functions and index definitions, which belong to no slot. They must not count as
+    /// data: a master that lost its keys would no longer look empty, and a replica could discard its own keys to sync
+    /// with it.
     fn awaits_replicas(&self) -> bool {
         self.data.history().is_provisional()
             && !self.is_replica()
@@ -411,7 +415,8 @@ impl Replication {
     /// Requires: the command is not in the log yet.
     pub fn all_flushed(&self, has_deleted: bool) {
         self.full_syncs.cancel();
-        // Allow for one more change: FLUSHALL can increment the change count even if there were no keys.
+        // A blank dataset stays blank. FLUSHALL can increment the change count even if there were no keys, so allow for
+        // one more change.
         let blank_until = (!has_deleted && self.is_blank()).then(|| self.data.changes() + 1);
         self.recorder.notes.lock().blank_until = blank_until;
         if !self.is_replica() {

@@ -86,9 +86,9 @@ impl Replication {
 
     /// Handles REPLCONF PRESENT.
     ///
-    /// Once a master has seen as many replicas as before its restart, it ignores further former replicas, because they
-    /// may be clones. It still reports a server whose dataset an operator has overruled, so that the Sentinels demote
-    /// that server.
+    /// Once a master has seen as many replicas as before its restart, it ignores further servers that share a
+    /// replication ID with it, because they may be clones started from a copy of its data. It still reports a former
+    /// peer whose dataset an operator has rejected in favor of this node's, so that the Sentinels demote that peer.
     pub fn note_present(self: &Arc<Self>, address: &str, replids: &str) {
         let known = self.known_replids();
         let is_related = replids.split(',').any(|replid| known.iter().any(|own| own == replid));

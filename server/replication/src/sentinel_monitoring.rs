@@ -204,7 +204,7 @@ impl SentinelMonitoring<'_> {
         self.watch.lock().restart_wait(clock::steady_ms())
     }
 
-    /// See [`SentinelWatch::may_be_replaced`].
+    /// Whether the Sentinels may have promoted another server in place of this master.
     pub fn may_be_replaced(&self) -> bool {
         self.watch.lock().may_be_replaced(clock::steady_ms())
     }
@@ -218,8 +218,9 @@ impl SentinelMonitoring<'_> {
         let mut watch_state = self.watch.lock().state(clock::steady_ms(), saved);
         let replication = self.replication;
         let settings = replication.settings();
-        // With `appendfsync always`, disallow a fast failover that would leave the new master without replicas, because
-        // its writes would be lost if it failed too. It is safer to wait for this server, which may restart soon.
+        // A fast failover replaces a master as soon as it exits, without waiting for `down-after-milliseconds`. With
+        // `appendfsync always`, disallow one that would leave the new master without replicas, because its writes would
+        // be lost if it failed too. It is safer to wait for this server, which may restart soon.
         let would_be_alone = !replication.is_replica() && replication.replica_count() < 2;
         watch_state.allows_fast_failover &=
             self.can_become_replica(acl) && !(settings.syncs_each_write() && would_be_alone);

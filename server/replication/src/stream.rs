@@ -1,4 +1,5 @@
-//! A replica's bookkeeping for its master's stream: logging, progress and errors. The commands run elsewhere.
+//! A replica's bookkeeping for its master's stream: appends it to the write log, tracks progress and handles errors.
+//! The commands run elsewhere.
 
 use crate::Replication;
 use command_table::Flags;

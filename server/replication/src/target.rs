@@ -74,7 +74,7 @@ pub(crate) struct ReplicationTarget {
     pub has_moved: bool,
     /// Whether all received data had been applied when the link went down.
     pub was_in_sync: bool,
-    /// See [`ElectionEligibility::master_has_shut_down`].
+    /// Whether the link last ended with a clean shutdown of the master.
     master_has_shut_down: bool,
     /// This node is a former master that has not accepted another master's data.
     pub was_master: bool,
@@ -208,7 +208,7 @@ pub struct ElectionEligibility {
     pub master_has_shut_down: bool,
     /// This node could not apply a write or a snapshot of its master, so it must not be elected.
     pub has_failed: bool,
-    /// See [`Replication::master_lost_data`].
+    /// This replica refuses to sync, because its data is newer than its master's.
     pub master_lost_data: bool,
 }
 
@@ -259,8 +259,9 @@ impl Replication {
     /// Returns the ID of the master that this node replaced, and the offset at which this node was promoted. Returns
     /// `None` unless this node lost data within `cluster-node-timeout` of that failover.
     ///
-    /// Redis would not have failed over so soon, and the old master's data would have survived. To be equally safe,
-    /// this node waits until the two nodes have compared their data.
+    /// Balas can replace a master before the node timeout has elapsed, whereas Redis would still be waiting for it. So
+    /// in Redis, the old master could have restarted with its data and kept its role. To be equally safe, this node
+    /// waits until the two nodes have compared their data.
     pub fn predecessor(&self) -> Option<(String, u64)> {
         let may_lack_data = self.may_lack_data();
         let target = self.target.lock();
@@ -287,8 +288,9 @@ impl Replication {
         }
         let redirect =
             master.node_id.is_none().then(|| protocol::ReplyError::redirect(&master.host, master.port));
-        // Under Sentinel, unblock clients without an error, because the Sentinels close their connections anyway. Job
-        // queue workers typically reconnect after a disconnect, but exit on the error.
+        // Blocked clients normally get an error when their server becomes a replica. Under Sentinel, omit the error,
+        // because the Sentinels close those connections anyway. Job queue workers typically reconnect after a
+        // disconnect, but exit on the error.
         let is_silent = !self.is_replica() && self.is_monitored();
         self.data.unblock_all(exclusive, redirect.as_ref(), is_silent);
         let proof = exclusive.proof();

@@ -46,7 +46,7 @@ impl<'a> Callable<'a> {
 /// The result of running a library's code.
 pub struct LoadedLibrary {
     pub functions: Vec<FunctionSpec>,
-    /// See [`Library::keeps_state`].
+    /// Whether the functions can keep state in the Lua interpreter between calls.
     pub keeps_state: bool,
 }
 

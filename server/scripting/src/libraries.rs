@@ -174,7 +174,8 @@ impl ScriptingState {
         set.add(library.clone(), replace).map(|()| library.name.clone())
     }
 
-    /// Like [`ScriptingState::load_library`], for the current set.
+    /// Runs a library's code for at most `timeout_ms`, and adds the library to the server's current set. Returns the
+    /// library's name.
     pub fn install_library(
         &self,
         sole: &SoleAccess<'_>,

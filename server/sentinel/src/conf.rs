@@ -476,8 +476,9 @@ impl Conf {
     }
 }
 
-/// Keeps only the last of any duplicate statements before `current-epoch`. Duplicates occur because a Sentinel saves
-/// its whole state above that line, repeating statements from included files that it cannot edit.
+/// Keeps only the last of any duplicate statements above the `current-epoch` line. A rewrite saves all master state
+/// above that line in the main file, but cannot edit files pulled in with `include`. A statement from an included file
+/// then appears twice, and would be rejected as a duplicate.
 fn remove_superseded(statements: &mut Vec<Statement>) {
     let is_end = |statement: &Statement| statement.words[0].eq_ignore_ascii_case("current-epoch");
     let mut later = BTreeSet::new();

@@ -121,9 +121,11 @@ pub struct WatchState {
     /// The number of replicas that this master is waiting for. A Sentinel that knows of fewer replicas must not confirm
     /// the master's role, because one of the unknown replicas may have been promoted.
     pub awaited_replicas: usize,
-    /// Whether the server may be replaced before `down-after-milliseconds`: it will delay writes after a restart, and
-    /// is able to become a replica. This is reported only together with `link`, because a Sentinel that sends no `link`
-    /// would treat a mere refused connection as a crash.
+    /// Whether the server allows a fast failover, which replaces it before `down-after-milliseconds`. This requires
+    /// that it will delay writes after a restart, and is able to become a replica.
+    ///
+    /// The flag is reported only to a Sentinel whose notice has a `link`. A Sentinel that sends none does not check how
+    /// its connection closed, and would treat a mere refused connection as a crash.
     pub allows_fast_failover: bool,
     /// The server is a master that is about to shut down, and requests a coordinated failover.
     pub is_leaving: bool,

@@ -31,8 +31,8 @@ pub const PLANNED_START_MS: i64 = 60_000;
 pub(crate) const HOLD_MS: i64 = 3000;
 /// The maximum time that the role stays unconfirmed, unless a replica or former master is missing.
 pub(crate) const UNCONFIRMED_MS: i64 = 15_000;
-/// How long after a hold begins a replica must still be following this master, to prove that the replica was not
-/// promoted in a fast failover.
+/// The time after the start of a hold by which any fast failover has promoted its replica. A replica that still follows
+/// this master after this time was therefore not promoted.
 pub(crate) const FOLLOWS_MS: i64 = 2000;
 /// The approximate time that Sentinels need to replace a master once it is marked down.
 pub(crate) const FAILOVER_MS: i64 = 1000;
@@ -108,7 +108,8 @@ struct WriteHold {
     /// The deadline for hearing from the Sentinels.
     sentinels_until_ms: i64,
     /// The deadline for the replicas to connect. The server waits for them because a missing replica may be the new
-    /// master. By this deadline, Redis Sentinels would also have replaced this server.
+    /// master. The wait covers the time by which a fast failover can precede a regular one, so accepting writes
+    /// afterward is no riskier than with Redis Sentinels.
     replicas_until_ms: i64,
     /// The deadline for hearing from a replica that may have become master while this server was down.
     start_until_ms: i64,
@@ -301,7 +302,8 @@ impl SentinelWatch {
     }
 
     /// Handles a closed Sentinel connection. Sentinels always reset their Pub/Sub connections, even when killed, so a
-    /// graceful close must come from a proxy.
+    /// graceful close must come from a proxy. The Sentinel then sees a graceful close too, and may conclude that this
+    /// process has exited, so a hold may be needed.
     pub fn link_ended(&mut self, now_ms: i64, link: EndpointsDigest, end: CloseKind) {
         self.links.remove(&link.bits());
         for heard in
@@ -359,7 +361,8 @@ impl SentinelWatch {
         self.notices.retain(|_, heard| now_ms - heard.at_ms <= NOTICE_MS);
         let last = self.notices.get(&notice.sentinel);
         let is_full = self.notices.len() >= NOTICES_MAX && last.is_none();
-        // Ignore a notice that refers to the closed connection: it was sent before the Sentinel saw the close.
+        // If this Sentinel's Pub/Sub connection has closed, ignore a notice that still names that connection. The
+        // notice was sent before the Sentinel saw the close, which may have changed its verdict.
         let is_outdated = last.is_some_and(|last| last.has_evidence && last.notice.link == notice.link);
         let is_stale = matches!(&self.phase, Phase::Unconfirmed(hold) if now_ms < hold.hears_from_ms);
         if self.phase == Phase::Loading || is_full || is_outdated || is_stale {
@@ -414,7 +417,8 @@ impl SentinelWatch {
         self.rules_ms = now_ms;
     }
 
-    /// Returns [`WatchState::awaited_replicas`].
+    /// Returns the number of replicas that this restarted master is waiting for because one of them may have been
+    /// promoted, or 0 if it is not waiting. Reported as [`WatchState::awaited_replicas`].
     pub fn awaited_replicas(&self, now_ms: i64) -> usize {
         match &self.phase {
             Phase::Unconfirmed(hold) => hold.awaited_replicas(now_ms),
@@ -422,8 +426,9 @@ impl SentinelWatch {
         }
     }
 
-    /// Records that this replica's link to its master is down. This keeps the restart rules from expiring, because
-    /// Sentinels may be unable to discover a disconnected replica.
+    /// Records that this replica's link to its master is down, which keeps the restart rules from expiring. Sentinels
+    /// discover replicas through the master, so a disconnected replica may get no notices even though its group is
+    /// still monitored.
     pub fn note_link_down(&mut self, now_ms: i64) {
         self.rules_ms = now_ms;
     }

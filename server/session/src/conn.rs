@@ -67,7 +67,7 @@ pub struct Conn {
     is_closing: bool,
     /// Whether the connection was moved here from another IO thread.
     pub(crate) has_moved: bool,
-    /// The part of [`Conn::work`] that has decayed, and is excluded from `recent_work`.
+    /// The part of [`Conn::work`] that no longer counts as recent. `age_work` adds half of the remainder every second.
     old_work: u64,
 }
 

@@ -109,7 +109,8 @@ impl ReplicaFeed {
         self.stream.lock().close();
     }
 
-    /// Sends the rest of the log followed by `mark`, then ends the stream. Omits the mark if the socket is full.
+    /// Sends the rest of the log, then ends the stream with `mark`, which tells the replica that this master is
+    /// shutting down cleanly. Omits the mark if the socket is full.
     pub fn end_with(&self, write_log: &WriteLog, mark: &[u8]) {
         let mut stream = self.stream.lock();
         if stream.state == FeedState::Online

@@ -24,8 +24,8 @@ pub enum HoldOwner {
     Lease,
     /// Pauses writes until the Sentinels confirm that this server is the master.
     Sentinels,
-    /// Pauses writes and key reads when the lease granted by the in-sync replicas expires
-    /// (`cluster_bus::Machine::serves_until_ms`).
+    /// With synchronous replication, pauses writes and key reads when this master's time-limited permission from its
+    /// in-sync replicas expires (`cluster_bus::Machine::serves_until_ms`).
     Members,
     /// `balas backup`, until the snapshots of all shards have begun.
     Backup,

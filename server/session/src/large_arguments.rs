@@ -21,8 +21,8 @@ use write_log::{RangeHandling, SharedBytes};
 
 /// The minimum length of a large argument, as in Redis.
 pub(crate) const LARGE_ARGUMENT_BYTES: usize = 32 * 1024;
-/// The maximum allocation based on the announced length alone. Once it fills up, the buffer grows directly to the full
-/// length, because incremental growth can use twice the memory.
+/// The maximum allocation based only on the length in the RESP header, since the client may never send that much. Once
+/// it fills up, the buffer grows directly to the full length, because incremental growth can use twice the memory.
 const AHEAD_BYTES: usize = 1 << 20;
 /// The buffer also grows to the full length once `1 / FULL_ALLOCATION_DIVISOR` of the argument has arrived, while there
 /// is still little to copy.

@@ -52,7 +52,8 @@ pub enum Mail {
     /// The write log has grown, or one of its readers has advanced or failed. The thread must send new writes to its
     /// replicas and release any replies that no longer need to wait.
     LogMoved,
-    /// A slow script has ended, during which another worker served this thread's connections.
+    /// A slow script has ended. While it ran, another worker served this thread's connections, so the thread must
+    /// recheck all of them.
     ServedBesideScript,
     /// Sent every second: check idle clients and output buffers.
     Sweep,
@@ -108,8 +109,9 @@ pub struct Delivery {
     pub name: Arc<[u8]>,
     /// The message encoded as RESP2, in a string object. The RESP3 encoding differs only in the first byte.
     pub message: SharedObject,
-    /// Excludes a queued server-generated event from `maxmemory`, because evicting keys for it would cause more events.
-    /// Zero for other messages.
+    /// The memory excluded from `maxmemory` while a server-generated message, such as a keyspace notification, is
+    /// queued. If it counted, it could cause evictions, which would generate more notifications. Zero for other
+    /// messages.
     pub charge: MemoryCharge,
     /// With synchronous replication, the writes that replicas must acknowledge before the message is sent.
     pub ticket: CommitTicket,
@@ -131,7 +133,7 @@ impl Delivery {
         }
     }
 
-    /// Like [`Delivery::give`], but a long message is not copied.
+    /// Appends the message to `output` if the client is still subscribed. A long message is shared instead of copied.
     pub fn share(&self, session: &Session, output: &mut OutputBuffer) {
         let len = self.bytes().len();
         if len < session.min_shared_bytes() {

@@ -46,8 +46,9 @@ impl Mailboxes {
         Arc::new(Receipt { to: self.clone(), client: session.id, thread: session.thread })
     }
 
-    /// Returns the receipt that a client's replies wait for, creating one if needed. Returns `None` for the master and
-    /// the AOF, which get no replies.
+    /// Returns a client's receipt, creating one if needed. A receipt holds back the client's replies until the
+    /// invalidation messages for its writes have been sent. Returns `None` for the master and the AOF, which get no
+    /// replies.
     pub fn receipt_of(self: &Arc<Self>, session: &mut Session) -> Option<Arc<Receipt>> {
         if session.must_obey() {
             return None;
@@ -106,8 +107,9 @@ impl Mailboxes {
 
     /// Posts published messages to the threads of their subscribers.
     ///
-    /// Requires: no connection has changed threads since the messages were addressed. Moves need exclusive access, so
-    /// holding any lock of the [`Gate`](crate::Gate) ensures this.
+    /// Requires: no connection has changed threads since `deliveries` was built. A move takes every IO thread's lock in
+    /// the
+    /// [`Gate`](crate::Gate), so holding any one of those locks ensures this.
     pub fn deliver(&self, deliveries: Vec<Delivery>) {
         for delivery in deliveries {
             self.post_to(delivery.thread, Mail::Deliver { delivery: Box::new(delivery), served: Vec::new() });

@@ -55,8 +55,9 @@ impl MasterLink {
         self.json_writes.push(self.held.len());
     }
 
-    /// Applies `marks` to the buffered JSON writes. A mark encodes Redis or Valkey semantics in the letter case of the
-    /// command name. See `protocol::json_rules`.
+    /// Applies `marks` to the buffered JSON writes. Redis and Valkey interpret some JSON commands differently, so a
+    /// replay must know which semantics to use. A mark records that in the letter case of the command name. See
+    /// `protocol::json_rules`.
     pub fn mark_held(&mut self, marks: &[Option<SemanticsMark>]) {
         for (&start, mark) in self.json_writes.iter().zip(marks) {
             if let Some((mark, name)) = mark.zip(json_rules::name_offset(&self.held[start..])) {

@@ -19,9 +19,9 @@ pub(crate) const REUSED_BYTES_MAX: usize = 1 << 20;
 
 /// Replies waiting to be written to the socket. `pieces` are sent first, then `tail`.
 ///
-/// **Invariant:** a buffer larger than one block never grows. A growing `Vec` could use twice the memory, and would
-/// keep it until the last byte is sent. A long reply stays in its original buffer, shrunk to fit, until
-/// [`OutputBuffer::trim`].
+/// **Invariant:** a buffer larger than one block never grows, because a growing `Vec` could use twice the memory, and
+/// would keep it until the last byte is sent. More output goes into new blocks instead. A long reply stays in its
+/// original buffer, shrunk to fit, until [`OutputBuffer::trim`] splits it into blocks.
 #[derive(Default)]
 pub struct OutputBuffer {
     /// Non-empty pieces, each freed as soon as it is sent.

@@ -10,7 +10,9 @@ pub enum ConnRequest {
     /// Makes the client a replica that needs a full sync. `needs_length`: the length of the snapshot must be sent
     /// before it. `expects_fullresync`: the replica has sent PSYNC, so it expects `+FULLRESYNC`.
     FullSync { needs_length: bool, expects_fullresync: bool },
-    /// Handles a replica's REPLCONF ACK. Synchronous replication uses the `safe` offset and ignores the other two.
+    /// Handles a replica's REPLCONF ACK. The replica has applied the stream up to `offset`, and fsynced it up to
+    /// `on_disk`. `safe` is the offset that counts for synchronous replication. It can trail `offset`, for example
+    /// while a replica with `appendfsync always` waits for its disk.
     Ack { offset: u64, on_disk: Option<u64>, safe: u64 },
     /// Handles SCRIPT DEBUG YES and SYNC.
     Debug,

@@ -139,8 +139,9 @@ pub struct Session {
     /// The kind of server that originally logged the JSON writes replayed by this session.
     json_writer: JsonWriteOrigin,
     pub json_evidence: JsonEvidence,
-    /// For each pending JSON write from the master, the mark to apply when logging it. A mark encodes Redis or Valkey
-    /// semantics in the letter case of the command name.
+    /// For each pending JSON write from the master, the mark to apply when propagating it to the AOF and replicas.
+    /// Redis and Valkey interpret some JSON commands differently. A mark records which semantics apply, in the letter
+    /// case of the command name.
     json_marks: Vec<Option<SemanticsMark>>,
     pub(crate) multi: Option<Box<MultiState>>,
     /// Watched keys, with their databases.
@@ -158,8 +159,8 @@ pub struct Session {
     pub(crate) blocked: Option<Arc<Waiter>>,
     /// A liveness token, with which a search on another thread detects that the client has disconnected.
     presence: Option<Arc<()>>,
-    /// Identifies the keys that were awaiting indexing when the current command arrived, if it had to [wait for
-    /// them](crate::WaitCondition::Backlog).
+    /// If the current command had to [wait for search indexing](crate::WaitCondition::Backlog), identifies the keys
+    /// that were awaiting indexing when it arrived. A retry waits only for those keys, not for keys written since.
     pub(crate) stale_mark: Option<u64>,
     /// The write log offset after the client's last write. Used by WAIT and to decide when delayed replies can be sent.
     pub(crate) last_write_offset: u64,
@@ -207,8 +208,9 @@ pub(crate) struct ClientTotals {
     pub slow_micros: u64,
 }
 
-/// Evidence from replaying an AOF's JSON writes, used to check the guess of which server (Redis, Valkey or Balas)
-/// logged them.
+/// Evidence about which server (Redis, Valkey or Balas) wrote an AOF. These servers interpret some JSON commands
+/// differently, so loading has to guess the writer. Replaying the JSON writes collects this evidence to check the
+/// guess.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct JsonEvidence {
     /// Whether another server's semantics might have produced a different document.
@@ -459,7 +461,7 @@ impl Session {
         Arc::downgrade(self.presence.get_or_insert_default())
     }
 
-    /// Sets `stale_mark` for the duration of the current command.
+    /// Records which keys must be indexed before the current command can run. Cleared when the command ends.
     pub fn set_stale_mark(&mut self, mark: u64) {
         self.stale_mark = Some(mark);
     }
@@ -481,7 +483,7 @@ impl Session {
         self.json_writer = writer;
     }
 
-    /// Records the case mark for a JSON write from the master. `None` leaves the command name unchanged.
+    /// Records the semantics mark for a JSON write from the master. `None` leaves the command name unchanged.
     pub fn note_json_mark(&mut self, mark: Option<SemanticsMark>) {
         self.json_marks.push(mark);
     }

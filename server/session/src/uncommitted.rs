@@ -26,7 +26,8 @@ impl CommitTicket {
         self.offset == 0
     }
 
-    /// Merges another ticket into this one. If the terms differ, the earlier one wins, because its writes may be lost.
+    /// Merges another ticket into this one. If the terms differ, keeps the ticket from the earlier term: its writes may
+    /// have been lost in the role change, and a commit in the later term must not release a reply that depends on them.
     pub fn add(&mut self, other: CommitTicket) {
         if self.is_none() || !other.is_none() && other.term < self.term {
             *self = other;

@@ -36,7 +36,8 @@ pub enum WaitCondition {
     /// Another thread has taken over the client's socket until the connection closes, for script debugging or a slot
     /// import.
     HandedOver,
-    /// The command's slot is being handed over. The command is retried once `Holds::slot_changes` exceeds `changes`.
+    /// The command's slot is paused while a migration hands it over to another node. The command is retried once the
+    /// set of paused slots has changed, that is, once `PauseHolds::slot_changes` exceeds `changes`.
     SlotHeld { changes: u64 },
     /// There is not enough memory for a write, but pending compression may free some. Afterwards, the command runs as
     /// if it had just arrived.

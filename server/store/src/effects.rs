@@ -1,4 +1,6 @@
 //! The effects of a command besides its reply: statistics, commands for the write log, and notifications.
+//!
+//! To *log* a command is to append it to the write log, which propagates it to the AOF and replicas.
 
 use os::Shrink;
 use protocol::reply::write_command;
@@ -90,7 +92,8 @@ pub struct Effects {
     pub(crate) lagging: Vec<std::sync::Weak<crate::LiveIndex>>,
     /// The user charged for indexing the changes.
     pub(crate) payer: crate::indexes::ChargedUser,
-    /// Whether the written keys may be copies of existing data, because they come from another node or from RESTORE.
+    /// Whether the written keys may be copies of existing data, because they come from another node or from RESTORE. A
+    /// TEMPORARY search index that deletes only the keys written by this node's clients must spare such copies.
     pub(crate) is_copying: bool,
     /// Whether the changes come from a master or a slot migration. Such writes never wait for a search index.
     pub(crate) is_from_stream: bool,
@@ -120,7 +123,8 @@ impl Effects {
         }
         if expired > 0 {
             stats.expired.add(expired);
-            // Freeing a large value is slow, so the next command must not reuse the cached time.
+            // Commands in a batch share a cached clock reading. Freeing an expired value can be slow, so make the next
+            // command read the clock again.
             os::clock::note_wait();
         }
     }
@@ -275,8 +279,9 @@ impl Effects {
         }
     }
 
-    /// Logs a *follow-up*: a command that only completes the previous command, in the same database. A trailing
-    /// follow-up is logged outside MULTI/EXEC, so a single command plus its follow-up needs no transaction.
+    /// Logs a *follow-up*: a command that only completes the previous command, in the same database. For example,
+    /// XREADGROUP is logged as XCLAIM, with XGROUP SETID as its follow-up. A trailing follow-up is logged outside
+    /// MULTI/EXEC, so a single command plus its follow-up needs no transaction.
     pub fn follow_up(&mut self, db: usize, args: &[&[u8]]) {
         let start = self.stream.len();
         self.also(db, args);

@@ -42,7 +42,7 @@ impl AccessClock {
         AccessClock { now_ms, lru: access::lru(now_ms), counting }
     }
 
-    /// Like [`AccessClock::touched`], for a key that is only read.
+    /// Returns a key's updated access bits after a read. They stay unchanged if the policy tracks only modifications.
     #[inline]
     pub fn read(&self, before: u32, rng: &mut fastrand::Rng) -> u32 {
         if let AccessMetric::LastChange = self.counting { before } else { self.touched(before, rng) }
@@ -81,7 +81,7 @@ struct ThreadEvictor {
 /// The state of eviction.
 pub struct Eviction {
     evictors: Box<[CachePadded<ThreadEvictor>]>,
-    /// See [`Eviction::is_unfinished`].
+    /// Whether eviction must continue in the background. See [`Eviction::is_unfinished`].
     is_unfinished: AtomicBool,
     /// When memory usage went over the limit, in microseconds since the Unix epoch, or 0 while usage is within the
     /// limit.
@@ -91,7 +91,9 @@ pub struct Eviction {
     pauses: AtomicU64,
 }
 
-/// Suspends eviction and OOM errors until dropped. Used by a migration, which frees its own keys if memory is short.
+/// Suspends eviction and OOM errors until dropped. A slot migration holds one while it deletes keys, which frees memory
+/// anyway, or imports keys without being allowed to evict. If memory runs out, the import fails instead of client
+/// writes.
 pub struct EvictionPause<'e>(&'e Eviction);
 
 impl Drop for EvictionPause<'_> {
@@ -260,7 +262,8 @@ fn free(
     let cycle = || evict(data, settings, excess_bytes, now_ms, started, changes);
     let room = timed(data, settings, Event::EvictionCycle, cycle);
     // Tolerate some excess during a slot migration: its keys cannot be evicted now, but will soon be deleted or become
-    // evictable. Clients get twice the import's margin, so that the import fails well before client writes do.
+    // evictable. A slot import fails once it exceeds the limit by `import_overshoot_bytes`. Allow clients twice that,
+    // so that the import fails well before their writes do.
     let is_tolerated = || excess_bytes() <= 2 * import_overshoot_bytes(settings);
     match room {
         EvictResult::Failed if data.keyspace.has_hidden_keys() && is_tolerated() => EvictResult::InProgress,

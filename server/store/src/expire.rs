@@ -123,8 +123,9 @@ fn join_visits(mut visit: impl FnMut() -> Option<ExpireStepStats>) -> Option<Exp
 }
 
 impl Dataset {
-    /// Whether expired keys may be removed and their deletions logged. A true result remains valid while
-    /// `_no_exclusive` is held, because pausing writes and changing roles both need exclusive access.
+    /// Whether expired keys may be removed and their deletions propagated. `_no_exclusive` keeps other threads from
+    /// getting exclusive access, which pausing writes and changing roles both need. A true result therefore remains
+    /// valid while that guard is held.
     fn may_expire(&self, _no_exclusive: &OrderedGuard<'_, ()>) -> bool {
         self.may_expire_now()
     }
@@ -222,7 +223,7 @@ impl Dataset {
         }
     }
 
-    /// Removes an expired key, logs the deletion and notifies observers.
+    /// Removes an expired key, propagates the deletion to the AOF and replicas, and notifies observers such as WATCH.
     pub(crate) fn remove_expired_key(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
         self.write_slot(slot, effects, |slot, effects| self.remove_expired(slot, key, effects));
     }
@@ -261,8 +262,8 @@ impl Dataset {
         false
     }
 
-    /// Removes one step's worth of expired fields from a hash, logs the removal and notifies observers. Returns the
-    /// number of fields removed.
+    /// Removes one step's worth of expired fields from a hash, propagates the removal and notifies observers. Returns
+    /// the number of fields removed.
     pub(crate) fn expire_some_fields(
         &self,
         slot: &mut SlotGuard<'_>,
@@ -288,7 +289,7 @@ impl Dataset {
     }
 
     /// Removes expired idempotency (IDMP) records from streams. Returns whether all streams were visited. The removals
-    /// are not logged; replicas expire their own records.
+    /// are not propagated; replicas expire their own records.
     pub fn expire_idmp_records(&self, cycle: &mut IdmpExpireCycle, now_ms: i64, length: Duration) -> bool {
         /// The maximum number of records removed per lock acquisition.
         const RECORDS: usize = 1000;

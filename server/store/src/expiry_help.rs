@@ -17,8 +17,9 @@ use std::time::Duration;
 const CHANGES_MIN: usize = 128;
 /// The maximum number of removals owed for one batch.
 const CHANGES_MAX: usize = 1 << 16;
-/// A lower bound on the time needed to set an expiry. A batch owes at most one removal per such interval. Any faster
-/// changes must come from bulk operations: a flush counts one change per key, and LTRIM one per element.
+/// A lower bound on the time needed to set an expiry. Bulk operations count many changes without setting any expiry: a
+/// flush counts one per key, and LTRIM one per element. To avoid overcharging them, a batch of commands owes at most
+/// one removal per this much running time.
 const CHANGE_MIN_NANOS: u64 = 50;
 /// The minimum number of keys that a helper visits before concluding that there is no backlog.
 const SAMPLE_KEYS: usize = 5 * STEP;

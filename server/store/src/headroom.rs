@@ -32,8 +32,8 @@ pub(crate) fn is_left(now_ms: i64) -> bool {
     SHARE.get().is_some_and(|share| share.now_ms == now_ms && allocated_by_thread() < share.until_bytes)
 }
 
-/// Discards this thread's share. Must be called when a batch begins, so that the next check accounts for writes on
-/// other threads, which this batch's clients may already have seen.
+/// Discards this thread's share. Must be called when a batch of commands begins. A client may have just filled the
+/// memory through a connection on another thread, and its next command must not skip the check because of an old share.
 #[inline]
 pub(crate) fn give_up() {
     SHARE.set(None);

@@ -35,7 +35,7 @@ pub struct History {
     /// Another node knows the replication ID.
     is_shared: AtomicBool,
     is_unknown: AtomicBool,
-    /// See [`Dataset::is_incomplete`].
+    /// The dataset was emptied for a full sync that has not succeeded yet. See [`Dataset::is_incomplete`].
     is_given_up: AtomicBool,
     stream_db: AtomicUsize,
 }
@@ -82,8 +82,8 @@ impl History {
         ids
     }
 
-    /// Returns a version number that changes whenever the replication ID does. Returns `None` if the dataset has no
-    /// offset that other nodes can use, because its history is unshared or unknown.
+    /// Returns a version number that changes whenever the replication ID does. Returns `None` if the offsets mean
+    /// nothing to other nodes, because no other node knows the ID or the dataset belongs to no known history.
     #[inline]
     pub fn shared_id_version(&self) -> Option<u64> {
         (self.is_shared.load(Relaxed) && !self.is_unknown.load(Relaxed))
@@ -111,8 +111,9 @@ impl History {
         self.is_provisional.load(Relaxed)
     }
 
-    /// Whether the current term is settled and the data files count as this node's own. If so, how the node started no
-    /// longer matters when nodes decide which of them has the newest data.
+    /// Whether the current term is settled, and the data counts as this node's own rather than as a backup or
+    /// externally replaced files. If so, how the node started no longer matters when nodes decide which of them has the
+    /// newest data.
     pub fn is_settled(&self) -> bool {
         !self.is_provisional() && self.past.lock().start == FileOrigin::Own
     }
@@ -205,7 +206,8 @@ impl Dataset {
     pub fn begin_lineage(&self, _: ExclusiveProof<'_>, mut lineage: Lineage, is_provisional: bool) {
         let is_continued = lineage.terms.pop_if(|term| term.replid == self.history.ids().replid).is_some();
         if !self.log.is_active() && !self.is_replica() {
-            // Writes have no offsets until the first replica connects, so they get a term of their own.
+            // The write log is inactive, so writes do not advance the offset until the first replica connects. Add a
+            // term with a random ID to stand for those writes.
             lineage.push(Term { is_provisional, ..Term::new(random::hex(40), 0) });
         }
         *self.history.past.lock() = lineage;

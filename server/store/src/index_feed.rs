@@ -40,8 +40,9 @@ pub enum IndexAccess {
     Background,
     /// The thread runs a command with exclusive access, and has unlocked its slots.
     Exclusive,
-    /// Like `Exclusive`, for a search in a transaction or script. `mark` is the [`stale_mark`] taken when the command
-    /// arrived. Keys that became stale later are skipped, because indexing them would block replication.
+    /// The thread runs a search in a transaction or script, with exclusive access. `mark` is the [`stale_mark`] taken
+    /// when the command arrived. Keys that became stale later are skipped: exclusive access also stops the incoming
+    /// replication stream, which must never wait for indexing.
     Transaction { mark: u64 },
 }
 
@@ -348,9 +349,11 @@ impl Dataset {
         *index.scan.lock() = position;
     }
 
-    /// Whether stale or unscanned keys must be indexed before a search can run. `mark` is the [`stale_mark`] taken when
-    /// the search arrived. On a master, a new index's scan is ignored, because finishing it would not block an incoming
-    /// replication stream.
+    /// Whether a transaction or script must wait for stale or unscanned keys to be indexed before it can search. `mark`
+    /// is the [`stale_mark`] taken when the command arrived.
+    ///
+    /// Without the wait, the search would index those keys under exclusive access, blocking the incoming replication
+    /// stream. A master has no such stream, so it does not wait for the scan of a newly created index.
     pub fn has_backlog_for(&self, index: &LiveIndex, fields: RequiredFields, mark: u64) -> bool {
         let needs_scan = fields == RequiredFields::All && (self.is_replica() || !index.is_new);
         needs_scan && index.scan.lock().is_some() && !self.lacks_memory_for(index)

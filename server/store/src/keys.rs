@@ -104,8 +104,9 @@ impl<'a> Keys<'a> {
     }
 
     /// Returns whether `key` exists, deleting it if it has expired. Used by commands such as SCAN, which visit keys
-    /// that are not among their arguments. The deletion is logged before the slot is unlocked. With exclusive access,
-    /// logging is deferred instead, because the deletion may be part of a transaction.
+    /// that are not among their arguments. The deletion is propagated to the AOF and replicas before the slot is
+    /// unlocked. With exclusive access, propagation is deferred instead, because the deletion may be part of a
+    /// transaction.
     ///
     /// Requires: no slot is locked.
     pub fn exists_for_scan(&mut self, key: &[u8]) -> Result<bool, SlotBusy> {
@@ -343,7 +344,8 @@ impl<'a> Keys<'a> {
         if expire_at_ms.is_some() {
             self.note_own_expiry(self.db, key);
         }
-        // If the old value has expired, delete it first, so that the deletion is logged before this write.
+        // If the old value has expired, delete it first, so that the AOF and replicas get the deletion before this
+        // write.
         self.check_expiry(key);
         if self.rules.notify.intersects(EventClasses::OVERWRITTEN.union(EventClasses::TYPE_CHANGED)) {
             self.announce_replacement(key, &value);

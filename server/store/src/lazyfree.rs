@@ -84,8 +84,8 @@ pub fn freed_objects() -> u64 {
     FREED.load(Ordering::Relaxed)
 }
 
-/// Returns the command to log for a deletion: UNLINK or DEL. `lazy` is the value of the applicable `lazyfree-lazy-*`
-/// directive.
+/// Returns the command that propagates a deletion to the AOF and replicas: UNLINK or DEL. `lazy` is the value of the
+/// applicable `lazyfree-lazy-*` directive.
 pub fn deletion(lazy: bool) -> &'static [u8] {
     if lazy { b"UNLINK" } else { b"DEL" }
 }
@@ -104,12 +104,13 @@ pub fn drop_entry(entry: Entry) {
 
 /// Frees an object; a large one is freed in the background.
 pub fn drop_object(object: SharedObject) {
-    // Invalidate the cached time, because freeing can be slow: a long string is freed inline, and the `lazyfree` thread
-    // may preempt the calling thread.
+    // Make this thread's next command read the clock instead of reusing the cached time, because freeing can be slow: a
+    // long string is freed inline, and the `lazyfree` thread may preempt the calling thread.
     os::clock::note_wait();
     let effort = object.free_effort();
     if effort > MAX_FOREGROUND_EFFORT {
-        // If a snapshot shares the object, the snapshot accounts for its memory.
+        // Exclude the queued object from the usage that counts toward `maxmemory`. If a snapshot shares the object,
+        // charge nothing here, because the snapshot accounts for its memory.
         let charge = QUEUED.charge(if object.is_unique() { object.memory_bytes() } else { 0 });
         send_or_free(1, effort, move || drop((object, charge)));
     }
@@ -177,7 +178,8 @@ pub fn purge(mailboxes: &Mailboxes) {
 /// Waits until everything queued so far has been freed, and returns that memory to the operating system. Until then,
 /// the pages belong to the IO threads' heaps, so the calling thread cannot reuse them.
 ///
-/// Requires: the caller does not have exclusive access, which would keep the IO threads from handling the request.
+/// Requires: the caller does not have exclusive access. That stops the IO threads, each of which must release its own
+/// free pages.
 pub fn finish_and_purge(mailboxes: &Mailboxes) {
     /// How long to wait for the IO threads, one of which may be in DEBUG SLEEP or stopped for a shutdown.
     const MAIL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -193,7 +195,8 @@ pub fn finish_and_purge(mailboxes: &Mailboxes) {
     memory::purge();
 }
 
-/// Starts the purge when the last IO thread has released its free memory.
+/// Starts a purge when dropped. Each IO thread holds a reference until it has released its free pages, so the purge
+/// follows the last of them.
 struct PurgeOnDrop;
 
 impl Drop for PurgeOnDrop {

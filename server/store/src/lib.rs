@@ -142,7 +142,8 @@ impl Dataset {
         log.set_backlog(BacklogState::Absent);
         let partitions = match settings.cluster_enabled {
             true => PartitionLayout::PER_SLOT,
-            // Nodes with the same `hash-seed` must accept each other's SCAN cursors, so use a fixed partition layout.
+            // Nodes with the same `hash-seed` must accept each other's SCAN cursors. A cursor depends on how slots are
+            // grouped into partitions, so use a layout that does not vary with the number of databases or threads.
             false if !settings.hash_seed.is_empty() => PartitionLayout::standalone(16, 1),
             false => PartitionLayout::standalone(settings.databases, settings.io_threads.max),
         };
@@ -191,7 +192,7 @@ impl Dataset {
         self.config.settings_shared()
     }
 
-    /// Records that an IO thread is beginning a batch, and the time that the batch uses for expiry.
+    /// Records that an IO thread is beginning a batch of commands, which will check expiry against `now_ms`.
     #[inline]
     pub fn set_batch_clock(&self, thread: usize, now_ms: i64) {
         self.batch_clocks.set(thread, now_ms);

@@ -24,12 +24,14 @@ pub struct MemoryLimits {
     link_bytes: AtomicU64,
     resident_bytes: AtomicU64,
     is_outgrown: AtomicBool,
-    /// See [`Plan::outdated_above_bytes`].
+    /// The resident size above which commands ask for a new plan ahead of schedule.
     outdated_above_bytes: AtomicU64,
     outdated: WakeSignal,
-    /// Whether the dataset is known to exceed `maxmemory`. Updated when a snapshot's large values are measured, and
-    /// cleared once eviction has freed enough. While it is false, an apparent excess may just be copy-on-write data
-    /// that has not been measured.
+    /// Whether the dataset is known to exceed `maxmemory`.
+    ///
+    /// A running snapshot shares large values with the keyspace, and retains their old contents when commands change
+    /// them. That memory does not count toward `maxmemory`, but is measured only periodically, so an apparent excess
+    /// may not be real. This flag is updated at each measurement, and cleared once eviction has freed enough.
     exceeds_maxmemory: AtomicBool,
 }
 
@@ -53,19 +55,20 @@ impl MemoryLimits {
         }
     }
 
-    /// See [`Plan::ceiling_bytes`].
+    /// Returns the usage above which keys are evicted to stay within the container's limit.
     #[inline]
     pub fn ceiling_bytes(&self) -> Option<u64> {
         Some(self.ceiling_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
     }
 
-    /// See [`Plan::snapshot_limit_bytes`].
+    /// Returns how much memory a snapshot may retain before writes pause.
     #[inline]
     pub fn snapshot_bytes(&self) -> Option<u64> {
         Some(self.snapshot_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
     }
 
-    /// See [`Plan::link_limit_bytes`].
+    /// Returns the send queue size above which a cluster bus link is closed, unless `cluster-link-sendbuf-limit` is
+    /// set.
     pub fn link_bytes(&self) -> Option<u64> {
         Some(self.link_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
     }
@@ -116,7 +119,7 @@ impl MemoryLimits {
         self.outdated.wait_timeout(at_most)
     }
 
-    /// See [`Sample::is_outgrown`](crate::memory_policy::Sample::is_outgrown).
+    /// Whether writes are paused because resident memory has exceeded the plan's limit despite eviction.
     #[inline]
     pub fn is_outgrown(&self) -> bool {
         self.is_outgrown.load(Relaxed)

@@ -53,7 +53,7 @@ impl LocalExpiries {
 
 impl Dataset {
     /// Checks the tracked keys after the cursor `last`, and continues for as long as many of them have expired. Like
-    /// all local writes on a replica, the deletions are not logged.
+    /// all local writes on a replica, the deletions are not propagated.
     pub(crate) fn expire_own(
         &self,
         last: &mut Option<DbKey>,

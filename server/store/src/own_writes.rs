@@ -15,15 +15,15 @@ use session::{Mail, CommitTicket};
 use threads::SoleAccess;
 
 impl Dataset {
-    /// Calls `change` after preparing the slot for running snapshots. Then logs the recorded effects and sends all
-    /// notifications.
+    /// Calls `change` after saving the slot to any running snapshot. Then propagates the commands recorded in `effects`
+    /// to the AOF and replicas, and sends all notifications.
     pub(crate) fn write_slot<T>(
         &self,
         slot: &mut SlotGuard<'_>,
         effects: &mut Effects,
         change: impl FnOnce(&mut SlotGuard<'_>, &mut Effects) -> T,
     ) -> T {
-        // Do not log on a replica: its log must contain only the master's replication stream.
+        // Do not propagate on a replica: its write log must contain only the master's replication stream.
         effects.logged = self.log.is_active() && !self.is_replica();
         slot.ensure_saved();
         let result = change(slot, effects);
@@ -41,8 +41,8 @@ impl Dataset {
         result
     }
 
-    /// Logs changes that the caller made while no command could run. `commands` holds the (database, command) pairs
-    /// that reproduce them.
+    /// Propagates to the AOF and replicas the changes that the caller made while no command could run. `commands` holds
+    /// the (database, command) pairs that reproduce them.
     pub fn log_own<'a>(
         &self,
         _: &SoleAccess<'_>,

@@ -75,7 +75,10 @@ fn remove_fields<'a, T: ExpiringFields>(
 }
 
 impl Dataset {
-    /// Removes an indexed key from database 0, logs the deletion and notifies observers. Requires: exclusive access.
+    /// Removes a key covered by a search index from database 0, propagates the deletion, and notifies observers such as
+    /// WATCH.
+    ///
+    /// Requires: exclusive access.
     pub fn remove_document(&self, key: &[u8], why: RemovalReason) {
         let slot = &mut self.keyspace.dbs()[0].lock(Slot::of(key));
         self.write_slot(slot, &mut Effects::default(), |slot, effects| {
@@ -105,8 +108,9 @@ impl Dataset {
             RemovalReason::Expired => (EventClasses::EXPIRED, "expired", settings.lazyfree_expire),
             RemovalReason::Evicted => (EventClasses::EVICTED, "evicted", settings.lazyfree_eviction),
         };
-        // Estimate how much of the value a running snapshot retains. Otherwise, eviction would see no progress and
-        // continue until the snapshot's memory is next measured.
+        // Evicting a value frees nothing if a running snapshot still references it. Such memory does not count toward
+        // `maxmemory`, but is measured only periodically. Estimate it now, or eviction would see no progress and keep
+        // removing keys until the next measurement.
         let must_guess = why == RemovalReason::Evicted && SHARED_WITH_SNAPSHOT.bytes() > 0;
         let before_bytes = if must_guess { self.counted_bytes() } else { 0 };
         let Some(entry) = slot.remove(key) else { return false };
@@ -157,9 +161,8 @@ impl Dataset {
         self.notify_expired_fields(slot, key, of, &words[2..], effects);
     }
 
-    /// Like [`Dataset::remove_expired_fields`], but for a large hash whose fields have all expired. The hash is freed
-    /// in the background and logged as a single UNLINK, so its fields are visited only if a notification must list
-    /// them.
+    /// Removes a large hash or set whose fields have all expired. The value is freed in the background and the removal
+    /// is propagated as a single UNLINK, so the fields are visited only if a notification must list them.
     pub(crate) fn remove_expired_hash(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
         slot.ensure_saved();
         let Some(entry) = slot.remove(key) else { return };

@@ -43,7 +43,8 @@ impl RestoreState {
     }
 }
 
-/// The dataset's position just before a restore ended. The restore is durable once the data files are past it.
+/// The change count and write log offset just before a restore ended. The restore is durable once the RDB file or AOF
+/// has advanced past that point.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct UnsavedRestore {
     /// The value of [`Dataset::changes`](crate::Dataset::changes) at that point.

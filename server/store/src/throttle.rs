@@ -64,7 +64,8 @@ impl Throttle {
         waited
     }
 
-    /// Returns how long to stop yielding, given that the last yield lasted `waited` and this process used `own` of it.
+    /// Returns how long to stop yielding. The last yield lasted `waited`, during which this process used `own` of CPU
+    /// time per core. The remainder is attributed to other processes.
     fn contest(waited: Duration, own: Duration) -> Duration {
         let foreign = waited.saturating_sub(own);
         if foreign > Self::MAX_SLICE {

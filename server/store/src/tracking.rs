@@ -185,8 +185,8 @@ impl Tracking {
         self.broadcasts.collect(mailboxes, &mut changes.all, Some(session.id()), receipt);
     }
 
-    /// Posts all invalidation messages for `changes` to their clients' IO threads. Each message keeps `receipt` alive
-    /// until it has been sent.
+    /// Posts all invalidation messages for `changes` to their clients' IO threads. `receipt` delays the writer's reply
+    /// until its last clone is dropped, and each message holds a clone until it has been sent.
     #[cold]
     pub fn post(&self, mailboxes: &Mailboxes, changes: &mut Invalidations, receipt: Option<Arc<Receipt>>) {
         let mut changes = std::mem::take(changes);

@@ -69,7 +69,7 @@ pub struct WaiterMetrics {
 struct WaiterCounts {
     /// The number of waiters per (database, key hash).
     by_key: HashMap<(usize, u64), usize>,
-    /// Like `by_key`, for waiters blocked on a consumer group.
+    /// The number of XREADGROUP waiters per (database, key hash).
     by_group_key: HashMap<(usize, u64), usize>,
     with_deadline: usize,
 }
@@ -223,7 +223,8 @@ impl Dataset {
         command.calls.add(1);
         let settings = self.settings();
         if settings.slowlog_slower_than_micros == 0 {
-            // Log a duration of 0, because the slow log excludes time spent blocked.
+            // The slow log excludes time spent blocked, so the duration is 0, and only a threshold of 0 records the
+            // command.
             let command = (waiter.command, waiter.argv.as_argv());
             let client = (waiter.session.peer(), waiter.session.name());
             self.stats.commandlog.note(&settings, clock::now_ms(), command, client, (LogKind::Slow, 0));
@@ -260,7 +261,8 @@ impl Dataset {
     ///
     /// - Clients that are blocked on keys and follow redirects get `redirect` instead, or stay blocked if a replica can
     ///   serve them.
-    /// - In a cluster that identifies as Valkey, clients blocked on keys are handled by the routing table update.
+    /// - In a cluster that identifies as Valkey, clients blocked on keys are skipped here. They are redirected when the
+    ///   new slot assignment takes effect.
     /// - If `is_silent` is set, clients that do not follow redirects are disconnected without an error.
     pub fn unblock_all(
         &self,

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 pub struct BatchClocks {
     batches: Box<[CachePadded<AtomicI64>]>,
-    /// See [`BatchClocks::set_limit`].
+    /// An upper bound on the time that background expiry may use, or `i64::MAX` if there is none.
     limit_ms: AtomicI64,
 }
 

@@ -1,9 +1,9 @@
 //! The gate: a set of per-thread locks that lets one thread stop all IO threads.
 //!
-//! Each IO thread holds its own lock, called its *cell*, while it runs a batch. An operation that must not run
-//! concurrently with commands (FLUSHALL, starting a snapshot, a role or topology change) locks all cells, which gives
-//! it *exclusive access*. Each cell contains its thread's connections, so exclusive access covers all connections
-//! without further locks.
+//! Each IO thread holds its own lock, called its *cell*, while it runs a *batch*: the commands between two polls. An
+//! operation that must not run concurrently with commands (FLUSHALL, starting a snapshot, a role or topology change)
+//! locks all cells, which gives it *exclusive access*. Each cell contains its thread's connections, so exclusive access
+//! covers all connections without further locks.
 //!
 //! Exclusive access locks only the cells of active threads. A *parked* (unused) thread may lock its cell, but only to
 //! find out that it is parked.
@@ -102,9 +102,10 @@ impl<S: Default> Gate<S> {
         }
     }
 
-    /// Like [`Gate::enter_exclusive`], but returns `None` once `gives_up` returns true. The timeout quadruples with
-    /// each attempt. A fixed timeout might never succeed, because threads that run slow commands back to back are never
-    /// all idle at once.
+    /// Waits for exclusive access, or returns `None` once `gives_up` returns true.
+    ///
+    /// The timeout for each lock quadruples with each attempt. If threads run slow commands back to back, an attempt
+    /// must be able to outwait one such command, which a fixed timeout might never allow.
     pub fn enter_exclusive_unless(&self, gives_up: impl Fn() -> bool) -> Option<Exclusive<'_, S>> {
         let mut timeouts = 1_u32;
         loop {

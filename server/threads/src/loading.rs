@@ -35,7 +35,8 @@ impl LoadState {
         SoleAccess(PhantomData)
     }
 
-    /// Records that a second dataset is being loaded. If `is_served` is true, clients can keep reading the old dataset.
+    /// Records that a replacement dataset is being loaded while the old one stays in memory. If `is_served` is true,
+    /// clients can keep reading the old dataset.
     pub fn begin_second(&self, _: ExclusiveProof<'_>, is_served: bool) {
         self.0.store(if is_served { LoadingMode::Beside } else { LoadingMode::Alone });
     }

@@ -116,7 +116,8 @@ pub struct Certificate {
     issuer: DistinguishedName,
     serial: Vec<u8>,
     is_version_1: bool,
-    /// The common names that look like host names. Empty if subjectAltName contains DNS names.
+    /// The common names that look like host names, and are therefore subject to name constraints. Empty if
+    /// subjectAltName contains DNS names.
     common_hosts: Vec<Name>,
     signed_part: Vec<u8>,
     signature: Vec<u8>,
@@ -270,8 +271,9 @@ impl Certificate {
     }
 }
 
-/// Whether the unsigned parts of a certificate are valid DER. This needs a separate check because `x509-parser` ignores
-/// some of their bits.
+/// Whether the parts of a certificate that its signature does not cover are valid DER: the outer sequence, the
+/// algorithm identifier and the signature itself. `x509-parser` ignores some of their bits, so corruption there would
+/// otherwise go unnoticed.
 fn has_strict_frame(der: &[u8]) -> bool {
     let signature = AnyRef::from_der(der).and_then(|certificate| {
         certificate.sequence(|fields| {

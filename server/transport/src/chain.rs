@@ -78,7 +78,8 @@ impl TrustStore {
         now: i64,
     ) -> Result<(), CertificateError> {
         let chain = self.chain(peer, sent, purpose, now)?;
-        // Check the leaf's validity period first, so that the peer receives a specific TLS alert.
+        // The loop below also checks validity periods, but its errors all map to a generic TLS alert. Check the leaf
+        // here, so that the peer receives a specific alert.
         if now > *peer.validity.end() {
             return Err(CertificateError::Expired);
         }

@@ -18,8 +18,8 @@ use rustls::version::TLS12;
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
 
-/// The ALPN protocols that Balas nodes offer on the cluster bus. Redis offers none. A node that offers `balas-bus/2`
-/// reconnects with another authentication method if its secret is rejected.
+/// The ALPN protocols that Balas nodes offer on the cluster bus. Redis offers none. Offering `balas-bus/2` signals that
+/// the node will reconnect with another authentication method if the peer rejects its cluster bus secret.
 pub const BUS_PROTOCOLS: [&[u8]; 2] = [b"balas-bus/2", b"balas-bus/1"];
 
 /// `tls-auth-clients`: whether clients must have a certificate.

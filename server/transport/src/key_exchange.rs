@@ -7,8 +7,9 @@ use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
-/// The server's default groups. P-384 is omitted because rustls would ask some clients to retry with it. The retry
-/// costs an extra round trip, and P-384 takes three times as long.
+/// The server's default groups. P-384 is omitted because some clients list it ahead of the group for which they send a
+/// key share, and rustls would then ask them to retry with P-384. The retry costs an extra round trip, and P-384 takes
+/// three times as long.
 pub(crate) static SERVER_GROUPS: [&dyn SupportedKxGroup; 2] = [X25519, SECP256R1];
 /// The client's default groups. All supported curves are included, because a TLS 1.2 server can use its certificate
 /// only if the client offers that certificate's curve.

@@ -331,7 +331,8 @@ impl ExchangeBuffers<'_> {
             Ok(ConnectionState::WriteTraffic(mut traffic)) => {
                 self.encrypt(&mut traffic).map(|()| NextStep::Wait)
             }
-            // The remaining states need no action, because early data is never accepted.
+            // The remaining states need no action: the handshake is waiting for input, or the connection is closed.
+            // `ReadEarlyData` cannot occur, because 0-RTT is disabled.
             Ok(_) => Ok(NextStep::Wait),
         };
         (discard, next)

@@ -180,7 +180,8 @@ pub(crate) fn is_host_name(name: &str) -> bool {
 pub(crate) struct Constraints {
     permitted: Vec<Name>,
     excluded: Vec<Name>,
-    /// Constraints that specify a minimum or maximum. As in OpenSSL, they reject every name of their kind.
+    /// Constraints that set the `minimum` or `maximum` field of a `GeneralSubtree`, which RFC 5280 forbids. As in
+    /// OpenSSL, they reject every name of their kind.
     bounded: Vec<Name>,
 }
 

@@ -72,8 +72,8 @@ pub fn is_protected(settings: &Settings, acl: &Acl) -> bool {
     settings.protected_mode && acl.default.rules().needs_no_password
 }
 
-/// Whether clients need a certificate but no password. In that case, the HTTP port must not bypass the certificate
-/// check.
+/// Whether client certificates are the node's only protection: it has no plaintext port, and its default user needs no
+/// password. The HTTP port must then not expose data to clients without a certificate.
 pub fn relies_on_certificates(settings: &Settings, acl: &Acl) -> bool {
     let needs_certificate =
         settings.tls.port != 0 && settings.tls.options.client_auth == ClientAuth::Required;
@@ -148,7 +148,7 @@ pub fn check(
     check_permission_now(server, &session, found, argv).map_err(|_| denied())
 }
 
-/// Like [`check`], but records nothing.
+/// Whether a user may run a command. Unlike [`check`], this does not log a denial.
 pub fn is_allowed(user: &User, command: &[&str]) -> bool {
     let words = words_of(command);
     let argv = words.as_argv();

@@ -1,4 +1,6 @@
 //! Health and role probes. They need no login, so their responses contain no addresses or names.
+//!
+//! A node is *stalled* while it cannot make progress, for example because a thread is stuck or the disk has failed.
 
 use crate::message::{Request, Response, text};
 use cluster::Cluster;
@@ -141,8 +143,8 @@ fn check_role_is_kept(server: &Server) -> Result<(), ProbeFailure> {
     if server.replication.watched().is_some_and(|watched| watched.may_be_replaced()) {
         return Err(ProbeFailure::UnconfirmedRole);
     }
-    // Use a fixed threshold, because Redis and Valkey Sentinels do not tell a server how long they wait before a
-    // failover.
+    // A stalled master stops answering its peers, so that they fail it over. Assume that this has happened after
+    // `STUCK_AFTER_MS`: Redis and Valkey Sentinels do not tell a server their actual timeout.
     let is_stuck = |stall: &Stall| {
         server.stalls.service() >= ServiceLevel::Withdrawn
             && clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS

@@ -16,8 +16,8 @@ pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Resul
         let user = access::basic_user(server, request).await?;
         access::check(server, request, &user, &["INFO"])?;
     } else if request.local.ip().to_canonical().is_loopback() {
-        // Guard against DNS rebinding only on loopback. On other addresses, Prometheus may use any host name for the
-        // node.
+        // Check the `Host` header, to prevent DNS rebinding, only on loopback. On other addresses, Prometheus may
+        // scrape the node under any host name, which the check would reject.
         access::check_host(&server.settings(), request)?;
     }
     let encoding = ContentEncoding::accepted_by(request);

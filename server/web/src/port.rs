@@ -17,7 +17,8 @@ use tokio::task::AbortHandle;
 
 /// The delay before another attempt if `accept` fails, for example because there are no free file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-/// Yield after this many accepts, so that those connections are served before newer ones can evict them.
+/// The accept loop yields after this many connections. At the connection limit, each new connection closes an older
+/// one, so a flood could otherwise close connections before their tasks ever run.
 const ACCEPTS_PER_TURN: u64 = 16;
 /// The maximum number of threads for handlers that wait for locks or for other nodes.
 const BLOCKING_THREADS_MAX: usize = 16;

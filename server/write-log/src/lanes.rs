@@ -35,7 +35,8 @@ pub(crate) struct Lanes {
 #[derive(Default)]
 struct Lane {
     is_open: bool,
-    /// The database that is selected at the end of the log.
+    /// The database of the last SELECT in the log. A write to another database needs a new SELECT, so it cannot use the
+    /// lane.
     db: Option<usize>,
     writes: BufferedWrites,
 }

@@ -149,7 +149,8 @@ impl Cursor {
         self.offset.load(Ordering::Relaxed)
     }
 
-    /// Advances the cursor past `bytes` bytes that were read at `from`. Fails if the log was restarted meanwhile.
+    /// Advances the cursor past `bytes` bytes that were read at `from`. Fails if `WriteLog::restart_at` has moved the
+    /// cursor to a new replication history since the read.
     pub fn pass(&self, from: u64, bytes: usize) -> Result<(), OffsetUnavailable> {
         let passed = from + bytes as u64;
         let moved = self.offset.compare_exchange(from, passed, Ordering::Relaxed, Ordering::Relaxed);
@@ -288,7 +289,7 @@ impl WriteLog {
         })
     }
 
-    /// Like [`WriteLog::append`], for a transaction. As in Redis, SELECT comes after MULTI.
+    /// Appends commands as [`WriteLog::append`] does, wrapped in MULTI and EXEC. As in Redis, SELECT comes after MULTI.
     pub fn append_transaction(&self, first_db: usize, last_db: usize, commands: &[u8]) -> u64 {
         if self.lanes.are_open()
             && first_db == last_db
@@ -734,8 +735,8 @@ impl ChunkBytes {
         }
     }
 
-    /// Returns the allocated size, exactly as `used_memory` counts it. The log's excess memory is subtracted before the
-    /// `maxmemory` check, so undercounting would cause evictions while a replica lags.
+    /// Returns the allocated size, exactly as `used_memory` counts it. Log memory beyond the backlog size is subtracted
+    /// from `used_memory` before the `maxmemory` check, so undercounting it would cause evictions while a replica lags.
     fn room(&self) -> usize {
         match self {
             ChunkBytes::Own(bytes) => counted(bytes.capacity()),

@@ -47,7 +47,8 @@ impl ReplyGate {
         offset > open_up_to && !self.has_slack(offset - open_up_to, now_ms)
     }
 
-    /// Like [`ReplyGate::holds`], but ignores the slack. Used for replies that are already being held back.
+    /// Whether the gate has yet to open up to `offset`, regardless of any slack. Used for replies that are already
+    /// being held back.
     #[inline]
     pub fn is_shut(&self, offset: u64) -> bool {
         offset > self.open_up_to.load(Ordering::Acquire)

@@ -43,7 +43,8 @@ fn run(
     if line.dir.is_none() && !line.has_address && !line.needs_no_server {
         locate::mention_default_dirs();
     }
-    // Convert with `path_of` to restore the raw bytes, because a password may not be valid UTF-8.
+    // A password may contain bytes that are not valid UTF-8, which are escaped in these strings. `path_of` restores the
+    // raw bytes.
     let code = client(
         first.iter().map(|word| config::path_of(word).into_os_string()).chain(line.args).collect(),
         dir.as_ref(),

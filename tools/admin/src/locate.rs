@@ -71,7 +71,8 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
         }
         Command::Backup(args) => {
             let place = args.read_words()?;
-            // Treat `--dated` as a write, so that another deployment's backup is never added to a backup series.
+            // `--dated` adds to an existing series of backups. Treat it as a write, so that it never borrows a local
+            // deployment's credentials and adds that deployment's data to the series by accident.
             let effect = if args.dated { CommandEffect::Writes } else { CommandEffect::Confirms };
             if args.saves() {
                 args.access.node = any_node(&place, &mut args.access.login.servers, effect)?;

@@ -37,7 +37,8 @@ pub struct RdbFile {
     /// Whether a manifest reliably states which slots the file covers.
     has_certain_slots: bool,
     is_of_cluster: bool,
-    /// If this file duplicates the shard of another file in the backup, the name of that file.
+    /// The name of another file in the backup, if this file is an accidental second copy of that file's shard. Older
+    /// releases could save one shard twice when connected through a load balancer.
     original: Option<String>,
     map: Option<DatabaseMap>,
     file: OpenFile,
@@ -63,13 +64,14 @@ impl Archive {
         Ok(Archive { files: files.collect::<Result<_, _>>()?, manifest: Some(manifest), leases: Vec::new() })
     }
 
-    /// Sets the database mapping, so that later reads return [mapped](Record::mapped) records.
+    /// Applies `--map-db FROM:TO` to later reads: the two database numbers are swapped, so keys saved in database FROM
+    /// appear in database TO.
     pub fn map(&mut self, map: Option<DatabaseMap>) {
         self.files.iter_mut().for_each(|file| file.map = map);
     }
 
-    /// Takes a lease on each backup that the files belong to, so that it is not pruned while being restored to
-    /// `target`.
+    /// Takes a lease (an "in use" marker file) on each backup that the files belong to, so that the backup is not
+    /// pruned while being restored to `target`.
     pub fn lease_for(&mut self, target: &Address) {
         let mut backups: Vec<Location> = self.files.iter().filter_map(|file| file.backup.clone()).collect();
         backups.dedup_by(|one, other| one.path == other.path);
@@ -262,7 +264,8 @@ impl RdbFile {
         self.scan(input, ScanMode::Checking, visit)
     }
 
-    /// Like [`RdbFile::read`], but skips the `large` values found by an earlier pass.
+    /// Like [`RdbFile::read`], but skips the byte ranges of the `large` values, which were located by an earlier read
+    /// of the file.
     pub fn read_without(
         &self,
         large: &[LargeValueInfo],

@@ -109,7 +109,8 @@ pub struct BackupArgs {
 }
 
 impl BackupArgs {
-    /// Extracts the subcommand and directory from the positional arguments. Returns the server's location.
+    /// Extracts the subcommand and directory from the positional arguments. Returns the server to connect to, as
+    /// specified by the positional address or the connection options.
     pub fn read_words(&mut self) -> Result<SeedLocation, Error> {
         let usage = || {
             Error::Usage(

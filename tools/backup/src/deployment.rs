@@ -50,7 +50,8 @@ impl ShardLayout {
         ShardLayout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None }
     }
 
-    /// Reads a cluster's layout. Later connections verify that each address still leads to the same node.
+    /// Reads a cluster's layout. Also records its nodes in `auth.known_nodes`, so that later connections can verify
+    /// that each address still leads to the same node.
     fn of_cluster(client: &mut Client, auth: &Auth) -> Result<ShardLayout, Error> {
         let mut view = view_of(client)?;
         // Use the address that we connected to, because the node may be unreachable at the address that it announces.
@@ -128,8 +129,8 @@ impl Deployment {
         }
     }
 
-    /// If the seed is a Sentinel whose master belongs to a cluster, makes that master the seed. Returns the slots that
-    /// the original seed covers.
+    /// If the seed is a Sentinel whose master belongs to a cluster, makes that master the seed and returns its slots.
+    /// For any other seed, returns all slots.
     pub(crate) fn enter_cluster(&mut self) -> Result<Vec<SlotRange>, Error> {
         if self.kind == Kind::Sentinel
             && let ShardLayout { mut shards, view: Some(_) } = self.monitored_layout()?

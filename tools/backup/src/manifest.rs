@@ -114,8 +114,11 @@ impl Manifest {
         self.files.len() > 1 && self.slot_count < SLOT_COUNT
     }
 
-    /// If `file` duplicates another file's shard, returns that other file. The duplicate is the one with fewer keys in
-    /// its own slots. Older releases could write such backups through a load balancer.
+    /// If `file` duplicates another file's shard, returns that other file.
+    ///
+    /// When connected through a load balancer, older releases could reach the wrong node and save one shard twice. Both
+    /// files then have the same replication ID. The duplicate is listed with another shard's slots, so it is the file
+    /// with fewer keys in its listed slots.
     pub fn original_of(&self, file: &ManifestFile) -> Option<&ManifestFile> {
         let is_of_same_shard = |other: &ManifestFile| {
             !file.replication_id.is_empty() && other.replication_id == file.replication_id
@@ -159,8 +162,9 @@ impl Manifest {
         self.cluster.unwrap_or(self.files.len() > 1 || self.slot_count < SLOT_COUNT)
     }
 
-    /// Whether the listed slots are reliable. Older releases listed all slots for a single cluster shard found through
-    /// a Sentinel.
+    /// Whether the listed slots are reliable. If the source was a Sentinel that monitored one master of a cluster,
+    /// older releases saved only that shard but listed all slots. Such a manifest cannot be told apart from that of an
+    /// ordinary Sentinel group, so neither counts as reliable.
     pub fn has_certain_slots(&self) -> bool {
         self.cluster.is_some()
             || self.is_of_cluster()

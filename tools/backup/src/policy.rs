@@ -23,8 +23,9 @@ const COMPARED_MAX: usize = 100;
 /// The smallest loss that counts as a collapse, unless no keys are left at all.
 const LOST_KEYS_MIN: u128 = 10;
 const LOST_BYTES_MIN: u128 = 64 << 10;
-/// `--latest` automatically picks an older backup only if the key count has shrunk by this factor within
-/// `GOES_BACK_MS_MAX`. A smaller or older loss may be normal, in which case the user wants the newer data.
+/// `--latest` automatically prefers a held backup to the newer ones only if, in each of them, the key count has shrunk
+/// by this factor within `GOES_BACK_MS_MAX`. A smaller loss may be normal, and a longer-lasting one was probably
+/// intended. In both cases, the user may want the newer data.
 const EMPTIED_FACTOR: u64 = 10;
 const GOES_BACK_MS_MAX: i64 = 7 * 24 * 3_600_000;
 
@@ -63,8 +64,9 @@ impl BackupEntry {
     /// Whether this backup can stand in for an older one of its series.
     fn covers(&self, old: &BackupEntry) -> bool {
         let (new, old) = (&self.manifest, &old.manifest);
-        // Without a series name, require the two backups to share a replication ID or an address: an unnamed series can
-        // mix two deployments after a replica is detached.
+        // An unnamed series is inferred from shared replication IDs and addresses. If a replica is detached to form a
+        // new deployment, its earlier backups link both deployments into one series. To keep one deployment's backups
+        // from displacing the other's, require these two to share an ID or address directly.
         (new.series.is_some() || may_be_related(old, new))
             && (!new.is_during_restore() || old.is_during_restore())
             && (!new.lacks_shard() || old.lacks_shard())
@@ -167,8 +169,9 @@ impl Series {
         series.clone().unwrap_or_else(|| Vec::from_iter(parts.into_iter().flatten()).join("/"))
     }
 
-    /// Whether this series may continue an `earlier` one whose manifests lack the series name or machine, as after an
-    /// upgrade.
+    /// Whether this series may be the continuation of an `earlier`, unnamed one. One deployment's backups are initially
+    /// split into two series if the user starts passing `--series`, or upgrades from a release whose manifests did not
+    /// record the machine.
     fn continues(&self, earlier: &Series) -> bool {
         let old = &earlier.newest().manifest;
         let follows = |new: &BackupEntry| may_be_related(old, &new.manifest);

@@ -178,8 +178,9 @@ fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&BackupEntry>) -> Vec<(&Se
     entries
 }
 
-/// Returns the backups for `--verify --latest`. Verification is read-only, so it can cover both the newest backup and
-/// those held from before a data loss, without making the user choose.
+/// Returns the backups for `--verify --latest`. After a large data loss, "latest" can mean either the newest backup or
+/// the last one before the loss. A restore makes the user choose, but verification is read-only, so it covers all such
+/// candidates.
 pub(crate) fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<Location>, Error> {
     let all = read_for_latest(directory, name)?;
     if let [series] = &all[..]

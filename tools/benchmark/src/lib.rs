@@ -1,10 +1,10 @@
 //! `balas benchmark`: a load generator with the options and the output of `redis-benchmark`.
 //!
 //! ```text
-//!  Options ─▶ Test ─▶ Load ─▶ Workers ─▶ Worker ─▶ Connection ─▶ Stream
-//!             suite    shared   main thread  a thread   a client      its socket
-//!                                  │
-//!                                  ╰─▶ Measurement ─▶ Report
+//!  Options ─▶ Test ─▶ Workload ─▶ Workers ─▶ Worker ─▶ Connection ─▶ Stream
+//!             suite    shared   main thread  a thread   a client     its socket
+//!                                    │
+//!                                    ╰─▶ Measurement ─▶ Report
 //! ```
 //!
 //! Start at [`run`]. Each test gets new threads and connections. A client sends a batch of `-P` requests, and waits for
@@ -50,7 +50,8 @@ const VERSION: &str = concat!("redis-benchmark 8.2.3 (balas ", env!("CARGO_PKG_V
 /// The exit code that a shell reports for a program killed by SIGPIPE.
 const CLOSED_OUTPUT: u8 = 141;
 
-/// Runs the benchmark. `args` excludes the program name. The process must exit after this call.
+/// Runs the benchmark. `args` excludes the program name. The process must exit after this call, because worker threads
+/// are left running after an error.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let result = options::parse(args).and_then(|asked| match asked {
         CliAction::Help => output::print(USAGE),

@@ -203,7 +203,7 @@ struct ServerOptions {
 }
 
 impl ServerOptions {
-    /// Like [`Options::take`].
+    /// Parses the current option, consuming its value if it has one. Returns false if it is not a connection option.
     fn take(&mut self, args: &mut ArgCursor) -> Result<bool, Error> {
         match args.option.as_str() {
             "-h" => self.access.host = Some(args.text()?),

@@ -53,7 +53,8 @@ impl Stream {
                 (Box::new(tcp), &address.host)
             }
             Endpoint::Unix(path) => {
-                // This blocks only if the server's backlog is full, in which case a non-blocking connect would fail.
+                // Use a blocking connect. It waits only if the server's listen backlog is full, in which case a
+                // non-blocking connect to a Unix socket would fail.
                 let unix = std::os::unix::net::UnixStream::connect(path)?;
                 unix.set_nonblocking(true)?;
                 (Box::new(UnixStream::from_std(unix)), "localhost")

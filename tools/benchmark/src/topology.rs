@@ -58,7 +58,8 @@ impl Topology {
         }
         let mut listed = list_masters(&node.endpoint, auth)?;
         listed.retain(|master| !master.is_empty());
-        // Nodes list the masters in different orders. Keep the old order, so that most connections keep their master.
+        // Connections are assigned to masters by position in this list, but each node lists the masters in a different
+        // order. Keep the old order, so that most connections keep their master.
         listed.sort_by_key(|new| known.iter().position(|old| old.id == new.id).unwrap_or(usize::MAX));
         let masters = visit(listed, known, auth)?;
         let is_same =

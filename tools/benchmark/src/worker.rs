@@ -217,7 +217,8 @@ impl<'a> Worker<'a> {
         if !batch.is_empty() {
             self.refused_since = None;
             self.load.count(batch.end - batch.start, latency_us);
-            // Exclude the last batch's extra requests, so that the histogram has exactly the requested count.
+            // The last batch is always full-sized, so it can go beyond the `-n` total. Leave those extra requests out
+            // of the histogram.
             self.latencies
                 .record(latency_us, batch.end.min(self.load.options.requests).saturating_sub(batch.start));
         }

@@ -20,7 +20,8 @@ pub struct EmbedderConfig {
     pub command_docs: fn() -> Vec<u8>,
     /// Reads the script file passed to `--eval`.
     pub read_script: fn(&std::path::Path) -> std::io::Result<Vec<u8>>,
-    /// See [`client::Auth::wants_internal_addresses`].
+    /// Whether to ask Balas to report the addresses that nodes use among themselves. The client-facing addresses are
+    /// unreachable from inside a container with mapped ports.
     pub wants_internal_addresses: bool,
 }
 

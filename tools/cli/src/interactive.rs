@@ -133,7 +133,8 @@ impl<'a, 'b> Repl<'a, 'b> {
         let start = clock::now();
         let is_in_transaction = self.session.link.state.transaction.is_some();
         let result = self.session.execute(command, times);
-        // Abort piped input, because after a reconnect the remaining commands would run outside the transaction.
+        // If the connection fails inside MULTI, stop reading piped input: after a reconnect, the remaining commands
+        // would run outside the transaction.
         if result.is_err() && is_in_transaction && !self.input.is_terminal() {
             return result;
         }

@@ -133,8 +133,9 @@ impl Link {
         let given = || self.auth.command().map(|command| command.into_iter().map(<[u8]>::to_vec).collect());
         let Some(command) = self.typed_login.clone().or_else(given) else { return Ok(()) };
         let Some(refusal) = self.connection()?.call(&command)?.error() else { return Ok(()) };
-        // Only warn about the ERR reply from a server that needs no password, because health checks often pass one
-        // anyway.
+        // A server that needs no password rejects AUTH with ERR. Only warn in that case, because health checks often
+        // pass a password anyway. "ERR invalid password" is the exception: it is how Redis before 6.0 reports a wrong
+        // password.
         if !refusal.starts_with("ERR ") || refusal == "ERR invalid password" {
             return Err(Error::Password(refusal));
         }

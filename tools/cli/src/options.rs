@@ -202,8 +202,8 @@ pub(crate) fn variable(name: &str) -> Option<OsString> {
     env::var_os(format!("VALKEYCLI_{name}")).or_else(|| env::var_os(format!("REDISCLI_{name}")))
 }
 
-/// Returns the path of `file` in the home directory, unless the environment overrides it. `variable_name` is looked up
-/// with [`variable`].
+/// Returns the path of `file` in the home directory, unless the environment variable `VALKEYCLI_<variable_name>` or
+/// `REDISCLI_<variable_name>` specifies another path.
 pub(crate) fn dotfile(variable_name: &str, file: &str) -> Option<PathBuf> {
     let in_home =
         || env::var_os("HOME").filter(|home| !home.is_empty()).map(|home| PathBuf::from(home).join(file));

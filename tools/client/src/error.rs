@@ -11,7 +11,8 @@ use std::io;
 #[derive(Debug)]
 pub enum ClientError {
     Unreachable(io::Error),
-    /// The TLS handshake timed out. This happens on a plaintext Redis port, where the server waits for a newline.
+    /// The TLS handshake timed out. This happens on a plaintext Redis port, where the server takes the handshake for an
+    /// inline command and waits for its newline.
     NoHandshake {
         waited_s: u64,
     },

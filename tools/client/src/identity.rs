@@ -24,8 +24,8 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Queries a node's identity. If INFO shows that it is still the same process as `bound`, no further command is
-    /// sent.
+    /// Queries a node's identity. `bound` is the identity expected at this address, if any. If INFO shows the same run
+    /// ID, returns `bound` without sending CLUSTER NODES.
     pub(crate) fn read(
         connection: &mut Connection,
         bound: Option<&Identity>,

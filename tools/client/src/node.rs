@@ -26,7 +26,8 @@ pub struct Auth {
     pub user: Option<Vec<u8>>,
     pub password: Option<Vec<u8>>,
     pub socket: SocketOptions,
-    /// If set, every connection verifies which node it has reached.
+    /// If set, records which node answered at each address, and every later connection verifies that it has reached the
+    /// same node.
     pub known_nodes: Option<KnownNodes>,
     /// Whether to ask Balas to report the addresses that nodes use among themselves. The client-facing addresses are
     /// unreachable from inside a container with mapped ports.
@@ -92,8 +93,9 @@ impl Client {
         let Some(known) = &auth.known_nodes else { return Client::log_in(address, auth).map(Ok) };
         let (client, found) = Client::identified(address, auth, known.get(address).as_ref())?;
         let Err(bound) = known.confirm(address, &found) else { return Ok(Ok(client)) };
-        // Search for the expected node, unless the node that answered announces this address as its own. In that case
-        // it has taken the address over, and no load balancer is involved.
+        // A different node answered. If it announces this address as its own, it has replaced the expected node.
+        // Otherwise the address may be a load balancer, so try the expected node's other addresses, and then reconnect
+        // repeatedly in the hope of being routed to it.
         if found.own_address.as_ref() != Some(address) {
             let others = known.other_addresses(&bound, address);
             if let Some(client) = others.iter().find_map(|other| Client::detour(other, auth, &bound)) {
@@ -146,7 +148,8 @@ impl Client {
     pub fn resolve_seed(address: &Address, auth: &Auth) -> Result<Address, NodeError> {
         let node = match Client::identified(address, auth, None) {
             Ok((_, node)) => node,
-            // Not fatal: the caller may try other credentials, or wait for the node.
+            // On an error reply, keep the address unchanged instead of failing: the caller may try other credentials,
+            // or wait for the node.
             Err(ClientError::Reply(_)) => Identity::default(),
             Err(error) => return Err(error.at(address)),
         };

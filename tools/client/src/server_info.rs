@@ -18,7 +18,7 @@ pub enum MasterLink {
     Down,
 }
 
-/// The state of a restore on a server.
+/// The state of a `balas restore` into a server, from the `restore_state` field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RestoreState {
     Running,

@@ -218,8 +218,9 @@ impl View {
 
     /// Returns a node that is still in handshake or whose cluster bus link is not connected, if any.
     ///
-    /// Gossip can arrive before CLUSTER MEET, so a member may be listed a second time as a handshake. Only a MEET from
-    /// an unknown node starts a handshake, so no new ones appear once a node knows all members.
+    /// A view can list all members and still contain a handshake: if gossip about a node arrives before its CLUSTER
+    /// MEET completes, the node is listed twice, as a member and as a handshake. Only a MEET from an unknown node
+    /// starts a handshake, so once the view has all members and this returns `None`, no new handshake will appear.
     pub fn connecting(&self) -> Option<&Node> {
         let is_connecting = |node: &&Node| node.is("handshake") || !node.is_connected;
         self.nodes.iter().filter(|node| !node.is("noaddr") && !node.is("myself")).find(is_connecting)

@@ -223,7 +223,8 @@ impl Plan {
         asks.then_some("Continue?")
     }
 
-    /// Like [`Plan::approve_briefly`], but prints `summary` in place of the losses, except in a dry run.
+    /// Like [`Plan::approve`], but prints only `summary` instead of the steps and losses. A dry run still prints the
+    /// full plan.
     pub fn approve_with_summary(
         self,
         summary: &str,

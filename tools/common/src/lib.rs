@@ -14,7 +14,7 @@ macro_rules! print_line {
     };
 }
 
-/// Like [`print_line!`], for stderr.
+/// Prints a line to stderr, redacting passwords from URLs on the command line. Does not panic if stderr is closed.
 #[macro_export]
 macro_rules! print_error {
     ($($words:tt)*) => {{

@@ -10,7 +10,7 @@ pub fn report(subject: &str, problems: &[String]) -> Result<(), Error> {
     verdict(subject, problems)
 }
 
-/// Like [`report`], but prints nothing.
+/// Returns an error if there are any problems, without printing them.
 pub fn verdict(subject: &str, problems: &[String]) -> Result<(), Error> {
     match problems.len() {
         0 => Ok(()),

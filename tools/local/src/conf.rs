@@ -50,9 +50,9 @@ replica-priority 100
 const SENTINEL_OPTIONS: [(&str, &str); 3] =
     [("down-after-milliseconds", "5000"), ("failover-timeout", "30000"), ("parallel-syncs", "1")];
 
-/// The default settings for `balas cluster control`. The AOF lets a killed node keep its keys, while fsync and RDB
-/// saves are off so that neither writes nor FLUSHALL wait for the disk. Frequent pings let nodes learn quickly that a
-/// former master has become a replica.
+/// The default settings for `balas cluster control`, which runs nodes for test suites. The AOF lets a killed node keep
+/// its keys, while fsync and RDB saves are off so that neither writes nor FLUSHALL wait for the disk. Frequent pings
+/// let nodes learn quickly that a former master has become a replica.
 const CONTROLLED: &str = "\
 appendonly yes
 appendfsync no
@@ -61,8 +61,8 @@ cluster-node-timeout 5000
 cluster-ping-interval 250
 ";
 
-/// The `failover-timeout` for `balas cluster control`. Sentinels wait this long, or twice as long, before retrying a
-/// failover or reconfiguring a replica.
+/// The `failover-timeout` for `balas cluster control`. It is short to keep tests fast: Sentinels wait this long, or
+/// twice as long, before retrying a failover or reconfiguring a replica.
 const CONTROLLED_FAILOVER_TIMEOUT_MS: &str = "5000";
 
 /// Returns the default server settings, used when there is no `--config`.
@@ -73,7 +73,8 @@ pub(crate) fn of_servers(options: &Options, counts: NodeCounts) -> Directives {
         _ => MONITORED,
     });
     if counts.servers <= 2 {
-        // After a failover, the promoted replica has no replica of its own, but must still accept writes.
+        // Do not require a replica for writes. With at most two servers, the new master has no replica after a
+        // failover, and would reject all writes.
         directives.remove("min-replicas-to-write");
     }
     directives

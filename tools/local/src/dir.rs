@@ -431,7 +431,8 @@ impl DeploymentDir {
         })
     }
 
-    /// Whether the ports announced to clients override the listening ports, for example after `cluster announce`.
+    /// Whether the nodes are configured to announce separate client-facing ports, such as a container's published
+    /// ports. `balas cluster announce` sets these.
     pub fn has_mapped_ports(&self) -> bool {
         let directives = self.nodes[0].directives();
         let names = ["cluster-announce-client-port", "cluster-announce-client-tls-port"];

@@ -34,7 +34,9 @@ const OUTPUT_LINES_MAX: usize = 15;
 pub struct Launcher {
     program: PathBuf,
     role: Option<&'static str>,
-    /// The path of the current executable, set only if nodes are started through [`exec_tied_to`].
+    /// The path of the current executable, set only if nodes must die with this thread. Each node is then started
+    /// through `balas cluster tied-node`, which requests a parent-death signal and execs the server (see
+    /// [`exec_tied_to`]).
     tie: Option<PathBuf>,
     /// Whether tests can advance the nodes' clocks.
     pub(crate) has_test_clock: bool,

@@ -1,8 +1,11 @@
 //! Generates the files for new nodes from the user's options and settings.
 //!
-//! No setting is dropped silently. An unusable setting from a command-line option is an error. One from a config file
-//! only produces a note, because the file may have been written for another machine. Unusable `settings` passed by the
-//! Python and Node.js test packages also only produce a note, for compatibility with release 0.2.0.
+//! No setting is dropped silently. What happens to an unusable setting depends on where it came from:
+//!
+//! - From a command-line option, it is an error.
+//! - From a config file, it only produces a note, because the file may have been written for another machine.
+//! - From `--set` of `balas cluster control`, it also only produces a note, for compatibility with release 0.2.0.
+//!   This is how the Python and Node.js test packages pass their `settings`.
 //!
 //! The files do not contain the path of the deployment, so its directory can be renamed and copied.
 
@@ -107,7 +110,8 @@ impl<'a> DeploymentTemplate<'a> {
         Ok(())
     }
 
-    /// Resolves input files as a server started in the current directory would.
+    /// Reads the ACL file and makes the TLS file paths absolute, because each node runs in its own directory. Relative
+    /// paths are resolved as they would be by a server started in the current directory.
     fn find_input_files(&mut self) -> Result<(), Error> {
         if let Some(name) = self.servers.value("aclfile") {
             let path = path_of(&self.servers.in_dir(&name));
@@ -190,8 +194,8 @@ impl<'a> DeploymentTemplate<'a> {
         if let Some(count) = min_sync_replicas {
             self.require("min-sync-replicas", &count.to_string(), "--min-sync-replicas overrides it")?;
         }
-        // Default to one database, which a Redis cluster node would otherwise enforce with a warning. Valkey does not
-        // enforce it.
+        // Like Redis, a Balas cluster node reduces `databases` to 1 at startup and logs a warning. Default to 1 to
+        // avoid that warning, unless the node may behave like Valkey, which supports several databases in a cluster.
         let has_one_database = shape == Topology::Cluster
             && self.options.server.is_none()
             && !self.servers.is("server-identity", "valkey")
@@ -244,8 +248,8 @@ impl<'a> DeploymentTemplate<'a> {
 
     /// Sets the listen addresses. Nodes and tools always connect through 127.0.0.1, whatever else is bound.
     fn choose_addresses(&mut self) -> Result<(), Error> {
-        // Enable protected mode explicitly, because the container image has a different default. It also guards a
-        // `default` user whose ACL rules remove the password.
+        // Enable protected mode explicitly, because the container image has a different default. Do so even with
+        // `requirepass`, because ACL rules can still leave the `default` user without a password.
         self.servers.set_default("protected-mode", "yes");
         // Allow a test to set a public `bind` without a password: it may be testing protected mode.
         let is_setting_of_test = self.options.starter == StartCommand::Control

@@ -135,8 +135,11 @@ pub(crate) fn run(
     errors.first.map_or(Ok(refused), Err)
 }
 
-/// Whether `step` can start now. A node must never be both a source and a target: a target bumps its config epoch, and
-/// would then use it to claim the slots that it is giving away.
+/// Whether `step` can start now.
+///
+/// A node must not be a source and a target at the same time. Finishing an import bumps its config epoch, which applies
+/// to all slots that it still claims. Its claim to the slots that it is exporting could then override that of their new
+/// owner.
 fn may_begin(step: &SlotMove, running: &[Migration]) -> bool {
     let exports = |member| running.iter().filter(|other| other.step.source == member).count();
     let imports = |member| running.iter().filter(|other| other.step.target == member).count();
@@ -169,7 +172,8 @@ impl MigrationErrors {
 /// A migration that the source has accepted.
 struct AcceptedMigration {
     name: String,
-    /// The target's [`denials`] count before the migration.
+    /// The number of commands that the target's ACL rules had denied before the migration. If the migration fails, an
+    /// increase suggests that the source's commands were denied.
     denials: u64,
 }
 
@@ -182,8 +186,8 @@ fn begin(
     mover.wait_until_mutually_known(cluster, step.source, step.target)?;
     let [source, target] = cluster.pair(step.source, step.target);
     wait_ready(source, target, &step.slots, mover.interrupt)?;
-    // Fall back to MIGRATE if the target already has keys, because only MIGRATE detects a key that exists on both
-    // nodes.
+    // Fall back to MIGRATE if the target already has keys in these slots, because only MIGRATE detects a key that
+    // exists on both nodes.
     if keys::count(target, &step.slots)?.iter().any(|&keys| keys > 0) {
         return Ok(Err(format!("{} has keys in these slots", target.node.address)));
     }
@@ -463,8 +467,9 @@ impl Migration {
                 (from.clone(), "it was canceled by CLUSTER CANCELSLOTMIGRATIONS".to_owned())
             }
             None => return Ok(Outcome::Refused(export.message)),
-            // Fall back to MIGRATE if the target's ACL denial count has risen, but never after OOM: the denials may be
-            // from other clients, and MIGRATE would make a full target evict keys.
+            // If the target's ACL denial count has risen, it probably denied the commands that the source sent as
+            // `masteruser`. Fall back to MIGRATE, which uses our credentials instead. Never do so after an OOM error:
+            // the denials may be from other clients, and MIGRATE would make a full target evict keys.
             Some(import) if !import.message.contains("OOM") && denials(target)? > self.accepted.denials => {
                 return Ok(Outcome::Refused(format!("the ACL rules on {to} deny masteruser's commands")));
             }

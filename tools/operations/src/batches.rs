@@ -5,6 +5,8 @@
 //!  target        source                 target                                  source   other masters
 //! ```
 //!
+//! The uppercase steps are CLUSTER SETSLOT subcommands, each sent to the node named below it.
+//!
 //! Each step is done for all slots of a batch before the next one begins. So each slot goes through the same states as
 //! with `redis-cli`, but nodes save nodes.conf once per step instead of once per slot.
 
@@ -25,8 +27,8 @@ const BATCH_KEYS_MAX: u64 = 5000;
 const REPLICA_TIMEOUT_MS: u64 = 1000;
 
 impl SlotMover<'_> {
-    /// Moves the slots in batches. The first signal stops after the current batch, and the second after the current
-    /// round of keys.
+    /// Moves the slots in batches. The first interrupt signal (such as Ctrl-C) stops the move after the current batch.
+    /// A second one stops it mid-batch, after the current round of MIGRATE commands.
     pub fn move_key_by_key(
         &mut self,
         cluster: &mut Cluster,
@@ -130,8 +132,9 @@ fn batch_len(source: &mut Member, slots: &[u16]) -> Result<usize, Error> {
         .max(1))
 }
 
-/// Counts the keys in each slot, then checks that the source is still migrating the slots. If it has become a replica,
-/// its counts may not match its master's.
+/// Returns the number of keys left in each slot on the source. Fails unless, after counting, the source is still a
+/// master that is migrating these slots. If it had become a replica, a count of zero would not prove that the new
+/// master has no keys there.
 fn keys_left(source: &mut Member, slots: &[u16], target_id: &str) -> Result<Vec<u64>, Error> {
     let counts = keys::count(source, slots)?;
     source.refresh()?;

@@ -18,8 +18,9 @@ pub struct Member {
     pub node: Node,
     pub view: View,
     pub client: Client,
-    /// The directives that the current operation plans to set on this node, if it is a new, empty master. Planning uses
-    /// these in place of the node's actual values.
+    /// The configuration directives that the current operation will set on this node but has not set yet. Only a new,
+    /// empty master has any. They override the node's actual values, so that the plan reflects its future
+    /// configuration.
     pub planned: BTreeMap<String, String>,
     /// Extra connections over which [`Member::set_slots`] spreads its commands.
     lanes: Vec<Client>,
@@ -151,7 +152,7 @@ impl Member {
         Ok(replies)
     }
 
-    /// Like [`Member::pipeline`], but the first error reply is an `Err`.
+    /// Sends commands in a pipeline and returns their replies. Fails with the first error reply, if there is one.
     pub fn request_all<A: AsRef<[u8]>>(
         &mut self,
         commands: impl IntoIterator<Item = impl AsRef<[A]>>,
@@ -251,14 +252,16 @@ pub struct Cluster {
     pub members: Vec<Member>,
     pub absent: Vec<AbsentNode>,
     pub auth: Auth,
-    /// Whether this is a test cluster, where slots may move even if their master could be missing keys.
+    /// Whether this is a test cluster whose data may be lost. If so, migrations skip the check that neither master has
+    /// restarted without keys that another node in its shard still holds.
     pub is_disposable: bool,
-    /// The IDs of each master and its replicas, as they were when the cluster was first loaded.
+    /// The node IDs in each shard when the cluster was first loaded. If a master later becomes unreachable, they
+    /// identify the replica that has replaced it.
     first_shards: Vec<Vec<String>>,
 }
 
 impl Cluster {
-    /// Like [`Cluster::load`], but for a user-supplied address, which may be a load balancer.
+    /// Connects to all nodes of a cluster, starting from a user-supplied address, which may be a load balancer.
     pub fn enter(address: &Address, auth: &Auth) -> Result<Cluster, Error> {
         Cluster::load(&Client::resolve_seed(address, auth)?, auth)
     }
@@ -424,7 +427,7 @@ impl Cluster {
     }
 
     /// Returns a member's entry as other nodes list it in CLUSTER NODES. Use this to get an address that other nodes
-    /// can reach, since we may have connected through one such as `localhost`.
+    /// can reach: the address that we connected to, such as `localhost`, may work only from this host.
     pub fn as_known(&self, member: usize) -> &Node {
         let node = self.node(member);
         self.lines_of(&node.id).find(|line| !line.is("myself") && !line.is("noaddr")).unwrap_or(node)

@@ -4,8 +4,9 @@ use client::Address;
 use survey::Error;
 
 pub enum Event<'a> {
-    /// A phase begins that will move `keys` keys. Another `later_keys` will be moved key by key afterward. After a
-    /// retry, the counts again include keys that were already sent for unfinished slots.
+    /// A migration phase begins that will move `keys` keys. Atomic migrations run first, and `later_keys` counts the
+    /// keys left for the key-by-key phase that follows. A retry reports this event again, and its counts may include
+    /// keys that the failed attempt had already sent.
     Begins {
         keys: u64,
         later_keys: u64,
@@ -25,7 +26,7 @@ pub enum Event<'a> {
         compares: bool,
     },
     Replacing,
-    /// A duplicate of a key, invisible to clients, has been discarded.
+    /// A key had different values on two nodes. The copy on `node`, which does not own the slot, is being discarded.
     Discarded {
         key: &'a [u8],
         node: &'a Address,

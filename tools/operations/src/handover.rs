@@ -14,8 +14,9 @@ pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
     obstacle_without(cluster, None)
 }
 
-/// Like [`obstacle`], but does not require the replica with ID `leaving` to be in sync. It may run an older version
-/// that cannot replicate from its new master.
+/// Runs the same checks as [`obstacle`], but does not require the replica with ID `leaving` to be in sync. That
+/// replica is about to be taken out of service. During an upgrade it may be unable to sync at all, because its master
+/// already runs a newer version.
 pub fn obstacle_without(cluster: &mut Cluster, leaving: Option<&str>) -> Option<String> {
     if let Some(absent) = cluster.absent.first() {
         return Some(absent.error.to_string());
@@ -99,7 +100,8 @@ pub fn promote(
     replicas::wait_caught_up(client, address, &cluster.auth, timeout_ms, interrupt)?;
     let member = &mut cluster.members[replica];
     member.request(&["CLUSTER", "FAILOVER"])?;
-    // Ignore signals here, so that the caller always knows the resulting roles.
+    // Make this wait uninterruptible. The failover continues even after Ctrl-C, and the caller needs to know which node
+    // ends up as the master.
     let promoted = wait_until_solved("the failover", FAILOVER_MS, POLL_MS, &Interrupt::default(), || {
         member.refresh().map_err(|error| error.to_string())?;
         if member.node.is_master() { Ok(()) } else { Err(String::new()) }

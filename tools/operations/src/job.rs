@@ -97,7 +97,8 @@ pub fn reach(
 /// Repairs any of `slots` that a failed attempt left in an inconsistent state.
 fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Result<(), Error> {
     let mut options = mover.options;
-    // A repair can move keys from the target back to the source, so `Replace` could overwrite the wrong copy.
+    // `Replace` means that the user wants the source's values to win, but it overwrites the copy on whichever node
+    // receives a key. A repair can move keys from the target back to the source, so keep the slot owner's copy instead.
     if options.on_conflict == OnConflict::Replace {
         options.on_conflict = OnConflict::KeepOwners;
     }

@@ -172,8 +172,8 @@ impl KeyMover {
         for db in databases(source)? {
             in_database(source, db, |source| {
                 if db != 0 && count_in(source, slots)?.iter().any(|count| *count > 0) {
-                    // Check that the target has the database. Otherwise MIGRATE would store the keys in the wrong one
-                    // before failing.
+                    // Check that the target has this database. MIGRATE pipelines SELECT and RESTORE, so if SELECT
+                    // failed, the target would still store the keys, but in the wrong database.
                     in_database(target, db, |_| Ok(()))?;
                 }
                 let mut sides = MigrationEndpoints { source, target, db };
@@ -213,8 +213,9 @@ impl KeyMover {
             keys.extend(reply.items().iter().filter_map(Value::bytes).map(|key| (*at, key.to_vec())));
         }
         keys.truncate(fitting(source, &keys)?);
-        // Start with an empty group, so that the caller continues even if these slots were emptied after being counted.
-        // Later slots may still have keys.
+        // The counted keys may all have been deleted before we listed them, while slots that did not fit into this
+        // round still have keys. The caller stops at an empty result, so return at least one batch, even if it has no
+        // keys.
         let mut groups: Vec<MigrateBatch> =
             wanted.first().map(|(at, _)| (*at, Vec::new())).into_iter().collect();
         for (at, key) in keys {

@@ -41,7 +41,8 @@ pub fn memory_bytes(
     by_slot(cluster, |master, slots| memory_of_slots(master, slots, interrupt, &on_estimate))
 }
 
-/// Like [`memory_bytes`], but only for the given slots of one master.
+/// Returns the memory usage in bytes of each of `slots` on one master. If the master does not report it, calls
+/// `on_estimate` and estimates the usage from a sample of keys.
 pub fn memory_of_slots(
     master: &mut Member,
     slots: &[u16],

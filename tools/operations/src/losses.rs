@@ -1,5 +1,5 @@
-//! Computes the data that a step would destroy. The plan declares these losses, and the step rechecks them just before
-//! acting.
+//! Computes the data that a cluster operation would destroy. An operation lists these losses in the plan that the user
+//! approves. Just before each destructive step, it computes them again to check that the approval still covers them.
 //!
 //! **Invariant:** a slot is considered unowned only if every master known to any member has answered. All views may be
 //! stale: a master can receive slots and stop before any other node has recorded that.
@@ -97,8 +97,8 @@ pub fn of_repair(cluster: &mut Cluster, slots: &[u16]) -> Vec<Loss> {
     losses
 }
 
-/// Fails if a replica holds the keys of unowned slots. Reassigning the slots would make it replicate the new owner and
-/// lose those keys.
+/// Fails if a replica of a lost master holds the keys of unowned slots. If the slots were assigned to another master,
+/// the replica would start to follow that master and discard those keys.
 pub fn require_no_copy(cluster: &mut Cluster) -> Result<(), Error> {
     let uncovered = cluster.uncovered();
     let mut copies = Vec::new();
@@ -156,8 +156,8 @@ pub fn of_removal(cluster: &mut Cluster, id: &str) -> Result<Vec<Loss>, Error> {
     Ok(losses)
 }
 
-/// Returns the function libraries that `node` loses by receiving `source`'s libraries. If `as_replica`, it also loses
-/// those that `source` lacks.
+/// Returns the function libraries on `node` that would be overwritten with different code by copying the libraries of
+/// `source`. If `node` is to become a replica of `source` (`as_replica`), it also loses those that `source` lacks.
 pub fn of_libraries(node: &mut Member, source: &mut Member, as_replica: bool) -> Result<Vec<Loss>, Error> {
     let (own, new) = match functions::libraries(node).and_then(|own| Ok((own, functions::libraries(source)?)))
     {

@@ -18,13 +18,14 @@ const MEET_AGAIN_MS: u64 = 2000;
 const POLL_MS: u64 = 10;
 /// How long to wait for a replica to load its new master's dataset. It rejects CLUSTER commands until then.
 const LOADING_TIMEOUT_MS: u64 = 600_000;
-/// If a node sends no MOVED redirect for this long, its active clients are assumed to have left.
+/// How long a node that is being removed must send no MOVED redirects before we assume that its clients have switched
+/// to other nodes.
 const QUIET_MS: u64 = 500;
 const LEAVE_TIMEOUT_MS: u64 = 10_000;
 /// The timeout for each wait while a reset node finishes any running snapshot and then saves its empty dataset.
 const SAVE_TIMEOUT_MS: u64 = 60_000;
 
-/// The permit for removing a node from its shard. It allows no data loss.
+/// The data loss allowed when removing a node from its shard: none.
 pub const KEEP_ALL_KEYS: LossPermit = LossPermit {
     allowed: Vec::new(),
     advice: "No reachable master has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
@@ -184,7 +185,8 @@ pub fn forget(
         on_replica(&cluster.node(replica).address, &cluster.node(master).address);
         replicate(cluster, replica, master, approval)?;
     }
-    // Handle the seed last: as long as it knows the node, the same command can be rerun.
+    // Iterate in reverse, so that the seed (the node whose address the user passed) forgets last. If we fail partway,
+    // the seed still lists the node, so the user can rerun the command.
     for member in cluster.members.iter_mut().rev().filter(|member| member.node.id != id) {
         // Ignore the error if the member has already forgotten the node through gossip.
         if let Err(error) = request_when_loaded(member, &["CLUSTER", "FORGET", id], interrupt)
@@ -201,7 +203,9 @@ pub fn forget(
 pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error> {
     for master in cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0) {
         let in_sync = master.in_sync();
-        // Check CLUSTER NODES too, because a restarted master reports no in-sync set until it has stored a new one.
+        // The node may have the missing writes if it is in the master's in-sync set (its synchronous replicas). A
+        // restarted master reports no set until it has stored a new one, so treat all of its replicas as possible
+        // members.
         let is_replica = master.view.replicas_of(&master.node.id).any(|replica| replica.id == id);
         let may_be_member = is_replica || in_sync.set.iter().any(|member| member == id);
         if in_sync.status == InSyncStatus::Waiting && may_be_member {
@@ -220,8 +224,8 @@ pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error>
     Ok(())
 }
 
-/// Waits briefly until a drained node stops sending MOVED redirects. Once it is reset, remaining clients would get
-/// CLUSTERDOWN instead.
+/// Waits briefly until a node that no longer serves slots stops sending MOVED redirects, which indicates that its
+/// clients have updated their slot maps. After CLUSTER RESET, it would reply CLUSTERDOWN instead of redirecting them.
 pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
     let watch = Stopwatch::start();
     let mut quiet = Stopwatch::start();
@@ -243,8 +247,9 @@ pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> 
 
 /// Chooses the CLUSTER RESET mode for a removed node: HARD, which assigns a new ID, if any node is unreachable.
 ///
-/// An unreachable node misses the removal and may later spread the old ID through gossip. If the removed node had
-/// acquired slots under that ID by then, this cluster's owners of those slots would delete their keys.
+/// An unreachable node misses the removal, and when it returns it may reintroduce the removed node through gossip. By
+/// then the removed node may own slots in another cluster. If it still had its old ID, its claims could override those
+/// of this cluster's masters, which would then delete their keys in those slots.
 pub fn reset_option(cluster: &Cluster) -> &'static str {
     if cluster.absent.is_empty() { "SOFT" } else { "HARD" }
 }

@@ -58,8 +58,9 @@ pub fn plan(nodes: &[Address], replicas: usize) -> Result<Plan, Error> {
     Ok(plan)
 }
 
-/// Returns the plan that `redis-cli` makes before [`Plan::improve_hosts`]. Starting from the second non-master node,
-/// each master takes the next nodes that are on a different host.
+/// Returns the plan that `redis-cli` makes before it optimizes replica placement ([`Plan::improve_hosts`]). The
+/// non-master nodes form a queue, with the first one moved to the back. Each master in turn takes its replicas from
+/// that queue, preferring nodes that are not on its own host.
 pub fn draft_like_redis_cli(nodes: &[Address], replicas: usize) -> Result<Plan, Error> {
     let (mut plan, mut free) = choose_masters(nodes, replicas)?;
     let count = plan.masters.len();

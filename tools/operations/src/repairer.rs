@@ -53,8 +53,8 @@ pub fn plan(cluster: &mut Cluster, slots: &[u16]) -> Result<BTreeMap<Repair, Vec
     Ok(plans)
 }
 
-/// Tells each master who owns the slots that it is importing. Gossip does not update those slots, so after the source
-/// fails over, the importer believes that the cluster is down.
+/// Tells each master who currently owns the slots that it is importing. A node ignores gossip about such slots. If the
+/// source fails over, the importer therefore still attributes them to the failed node, and considers the cluster down.
 pub fn update_importers(cluster: &mut Cluster) -> Result<(), Error> {
     let claims = cluster.claims();
     for master in cluster.masters() {
@@ -84,7 +84,8 @@ pub fn run_all(
     mover: &mut SlotMover<'_>,
 ) -> Result<(), Error> {
     update_importers(cluster)?;
-    // Finish migrations last: one can turn its source into a replica, which could then not take part in other repairs.
+    // Finish migrations last. A source that gives up its last slot can become a replica, and could then not take part
+    // in the other repairs.
     let (migrations, others): (Vec<_>, Vec<_>) = plans.iter().partition(|(plan, _)| plan.finish_to.is_some());
     others.into_iter().chain(migrations).try_for_each(|(plan, slots)| run(cluster, plan, slots, mover))
 }
@@ -114,7 +115,8 @@ pub fn run(
     }
     match plan.finish_to {
         Some(target) => mover.move_key_by_key(cluster, plan.owner, target, slots)?,
-        // On Valkey, STABLE also clears the migration state on the owner's replicas.
+        // Send STABLE even if the owner has no migration state: on Valkey, it also clears that state on the owner's
+        // replicas.
         None => cluster.members[plan.owner].set_slots(slots, &["STABLE"])?,
     }
     for &node in &plan.gather_from {
@@ -143,8 +145,8 @@ fn require_no_other_owner(cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -
     losses::require_no_copy(cluster)
 }
 
-/// Cancels migrations that have not moved any keys, so that clients are no longer redirected to a target that rejects
-/// writes.
+/// Cleans up after a failed operation by canceling the migration of each slot that has no keys on its target. While
+/// such a slot stays open, clients that create keys in it are redirected to the target, which may be rejecting writes.
 pub fn close_unused(cluster: &mut Cluster) -> Result<(), Error> {
     cluster.reload()?;
     let open = cluster.open_slots();

@@ -54,8 +54,8 @@ pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node
     let view = view_of(master)?;
     let Some(myself) = view.myself().filter(|node| !node.slots.is_empty()) else { return Ok(Vec::new()) };
     let is_down = |node: &Node| node.is_suspected() || !node.is_connected;
-    // An unreachable master without slots may be this shard's previous master, which is listed that way until it
-    // returns.
+    // After a failover, the old master is listed as a master without slots until it returns. Any unreachable master
+    // without slots may therefore be this shard's previous master, and still have its keys.
     let may_be_former = |node: &Node| node.is_master() && node.slots.is_empty() && is_down(node);
     let lacks_replica = info.number("connected_slaves") < Some(view.replicas_of(&myself.id).count() as u64);
     let holds_back = (lacks_replica || view.members().any(may_be_former)) && holds_back(master, &view);

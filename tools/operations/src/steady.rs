@@ -37,7 +37,8 @@ pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
         .or_else(|| atomic_migration(cluster))
 }
 
-/// Like [`obstacle`], for when the user has chosen to abandon unreachable masters.
+/// Returns the reason, if any, why the slots of unreachable masters cannot be reassigned yet, even though the user has
+/// agreed to lose their keys: a node that has those keys may still be running, or roles or slots are in dispute.
 pub fn obstacle_to_abandoning(cluster: &mut Cluster) -> Option<String> {
     running_absent(cluster)
         .or_else(|| reached_absent(cluster))
@@ -45,15 +46,18 @@ pub fn obstacle_to_abandoning(cluster: &mut Cluster) -> Option<String> {
         .or_else(|| slot_in_dispute(cluster))
 }
 
-/// Like [`obstacle`], but all members must also agree about all slots.
+/// Returns the reason, if any, why the cluster has not settled: there is an [`obstacle`], or the members disagree about
+/// the owner of a slot.
 pub fn disagreement(cluster: &mut Cluster) -> Option<String> {
     let slots =
         |cluster: &Cluster| (!cluster.agrees_about_slots()).then(|| "the nodes disagree about slots".into());
     obstacle(cluster).or_else(|| slots(cluster))
 }
 
-/// Returns a check that reports an obstacle while a handshake from an interrupted `add-node` is in progress. The node
-/// must not be reset until the handshake ends, or the cluster could learn its old ID and keep listing that ID as a
+/// Returns a check that reports an obstacle while the node at `address` is in a handshake with the cluster.
+///
+/// An interrupted `add-node` can leave a handshake in progress, and the next run may reset the node, giving it a new
+/// ID. The reset must wait for the handshake to end, or the cluster could learn the old ID and keep listing it as a
 /// failed node.
 pub fn handshake_of(
     address: &Address,
@@ -63,8 +67,9 @@ pub fn handshake_of(
     Ok(move |cluster: &mut Cluster| {
         let is_meeting = |member: &Member| member.view.nodes.iter().any(|line| line.is("handshake"));
         let is_in_doubt = new.view.nodes.len() > 1 && cluster.find(&new.node.id).is_none();
-        // The new node's view must be read before the members' views, because its handshake triggers theirs. It is
-        // therefore refreshed below, ahead of the next cluster reload.
+        // A handshake appears first on the new node and then on the members, so we must read their views in that order,
+        // or we could miss it on both sides. Refresh the new node's view now, before the caller reloads the members'
+        // views for the next check.
         let must_wait = is_in_doubt && (is_meeting(&new) || cluster.members.iter().any(is_meeting));
         (must_wait && new.refresh().is_ok()).then(|| format!("{} is joining the cluster", new.node.address))
     })

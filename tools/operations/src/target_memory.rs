@@ -41,7 +41,8 @@ struct NodeMemory {
 }
 
 impl NodeMemory {
-    /// Reads a node's memory state. `evicted_by` overrides the node's own eviction policy.
+    /// Reads a node's memory state. For a migration source, `evicted_by` is the target's eviction policy, which will
+    /// apply to the keys after they move. If it is `None`, the node's own policy is used.
     fn of(member: &mut Member, evicted_by: Option<&str>) -> Result<NodeMemory, Error> {
         let info = Info::parse(&member.request(&["INFO"])?.text());
         let number = |name| info.number(name).unwrap_or(0);

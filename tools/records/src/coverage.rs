@@ -53,8 +53,8 @@ impl ScanCoverage {
         self.names.push(&XxHash3_128::oneshot(name).to_le_bytes(), ABSENT)
     }
 
-    /// Returns a `Shortfall` if the scan missed keys. One missing key is tolerated per write during the scan, because
-    /// that write may have created the key.
+    /// Returns a `Shortfall` if the scan missed keys. One missing key is tolerated per write that the node processed
+    /// during the scan, because SCAN need not return keys that are created or deleted while it runs.
     pub(crate) fn finish(
         self,
         client: &mut Client,

@@ -155,7 +155,8 @@ impl ValueHasher {
                     .number(pending.delivery_count)
                     .add_to(bookkeeping);
             }
-            // Skip the unnamed consumer, which older formats use to hold entries released by XNACK.
+            // Skip the consumer with an empty name, which is only a placeholder. XNACK leaves pending entries without
+            // an owner. Older RDB formats cannot represent that, so such entries are saved under this consumer.
             for consumer in group.consumers().filter(|consumer| !consumer.name().is_empty()) {
                 tuple.bytes(b"consumer").bytes(name).bytes(consumer.name()).add_to(bookkeeping);
             }

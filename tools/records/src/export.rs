@@ -24,7 +24,7 @@ pub struct RdbExporter<'e> {
     /// The oldest RDB dialect (a server release's variant of the format) that can represent all keys seen so far.
     needed: Dialect,
     pub keys: u64,
-    /// Whether the exported keys include the checkpoint key that `balas restore` writes.
+    /// Whether the exported keys include the checkpoint key, which marks an unfinished `balas restore`.
     pub has_checkpoint: bool,
 }
 

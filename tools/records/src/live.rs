@@ -23,13 +23,13 @@ const SCAN_COUNT_MAX: usize = 1000;
 const FIRST_SCAN_COUNT: usize = 10;
 /// The maximum number of keys in one pipeline of DUMP commands.
 const WINDOW_MAX: usize = 512;
-/// The limit on total key name bytes per pipeline, so that the whole pipeline can be sent even if the node stops
-/// reading.
+/// The limit on total key name bytes per pipeline. We send a whole pipeline before reading any replies, and a node may
+/// stop reading while its replies are unsent. To avoid a deadlock, the pipeline must fit in the socket buffers.
 const NAME_BYTES_MAX: usize = 32 << 10;
 /// The approximate reply overhead per key, excluding its name and value.
 const OVERHEAD_BYTES: u64 = 32;
-/// The key used to test permissions. It need not exist, but must not be empty, because `%R~*` does not match an empty
-/// key in Redis 7.2.
+/// The key used to test which commands we may run. It need not exist, but its name must not be empty: in Redis 7.2, the
+/// read-only ACL pattern `%R~*` does not match an empty name.
 const PROBE_KEY: &str = "balas:probe";
 /// The number of probe keys used to test whether a node sends redirects.
 const REDIRECT_PROBES: usize = 64;
@@ -160,8 +160,9 @@ impl KeyReader {
     pub fn new(mut client: Client, pace: Arc<RateLimiter>) -> Result<(KeyReader, Info), Error> {
         let asked_ms = unix_ms();
         let info = client.info()?;
-        // The node read its clock at some point between our request and its reply, so only the distance from that
-        // interval counts as clock offset.
+        // The node read its clock at some point between our request and its reply. If its time falls within that
+        // interval, assume that the clocks agree. Otherwise, the offset is the distance to the nearer end of the
+        // interval.
         let offset =
             |us: u64| (us / 1000) as i64 - ((us / 1000) as i64).clamp(asked_ms, unix_ms().max(asked_ms));
         let asks_time = info.is_balas() || info.number("server_time_usec").is_none();
@@ -240,8 +241,8 @@ impl KeyReader {
         let mut redirects = false;
         for _ in 0..REDIRECT_PROBES {
             if let ReplyHeader::Error(error) = self.receive_head()? {
-                // Treat any error from a cluster node as a redirect: permissions are checked first, so NOPERM can hide
-                // one.
+                // Treat any error from a cluster node as a redirect. The node checks ACLs before slot ownership, so it
+                // may reply NOPERM for a key that it would otherwise redirect.
                 redirects |=
                     ["MOVED", "CLUSTERDOWN"].contains(&error.code()) || self.monitor.info.is_in_cluster();
             }

@@ -15,8 +15,8 @@ const PIPELINE_BYTES_MAX: u64 = 1 << 20;
 /// Values up to this size are always read with a single DUMP. Redis sends such a reply in one write, so splitting the
 /// value would gain little.
 const DUMP_BYTES_MIN: u64 = 64 << 10;
-/// An unsplittable value up to this size is read even if the node has no free memory, because applications would read
-/// it too.
+/// A value that cannot be read in pieces is still read if it is no larger than this, even if the node has no free
+/// memory. An application that reads the value puts the same pressure on the node.
 const INDIVISIBLE_BYTES_MIN: u64 = 1 << 20;
 
 /// Returns the current Unix time on this machine.

@@ -125,13 +125,14 @@ impl SuspectKey {
             && self.latest().is_some_and(|spans| spans[side].last.first > spans[1 - side].last.last)
     }
 
-    /// Whether `side` should be read next. A side that is ahead and has two fresh reads waits for the other to catch
-    /// up.
+    /// Whether `side` should be read next. A side that has been read twice and is ahead in replication is not read
+    /// again until the other side catches up.
     pub fn wants(&self, side: usize) -> bool {
         !self.is_file[side] && (self.fresh_readings[side] < 2 || !self.is_ahead(side))
     }
 
-    /// Marks both sides for rereading, because their last reads are too old for a changing key.
+    /// Resets the read counts, so that both sides are read at least twice more, even if one is ahead in replication.
+    /// Use this when the key may have changed since the previous reads.
     pub fn begin_anew(&mut self) {
         self.fresh_readings = [0; 2];
     }
@@ -198,8 +199,9 @@ impl SuspectKey {
                 .zip(&self.scanned)
                 .all(|(span, first)| span.readings >= 2 || span.summary == *first);
         }
-        // Keep rechecking if the sides are equal according to the clock that is ahead: the key or a field has then
-        // expired on one side and is about to expire on the other.
+        // The two sides' clocks can differ, so a key or field may have expired on one side and be about to expire on
+        // the other. Detect this by comparing both sides at the later of the two times, and keep rechecking if they
+        // then match.
         let later = CompareRules { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
         spans.iter().all(|span| span.until_ms - span.since_ms >= QUIET_MS)
             && !self.compare(&later, spans).is_equal()

@@ -20,7 +20,8 @@ pub enum Verdict {
     Equal,
     /// Equal, except that expiry times differ within the tolerance.
     NearTtl,
-    /// Equal, except for the bookkeeping of consumer groups, or for [`Difference::StreamCounters`] between a master and its replica.
+    /// Equal, except for stream metadata that servers do not replicate exactly: idle consumers, and read and delivery
+    /// counts. Between a master and its replica, this also covers [`Difference::StreamCounters`].
     UnreplicatedCounters,
     /// The key has expired or is gone on both sides.
     Gone,
@@ -46,8 +47,9 @@ pub struct CompareRules {
 const SKEW_MS_MIN: u64 = 1000;
 
 impl CompareRules {
-    /// Whether two expiration times match within the tolerance. Allows for clock skew, because a tool that copies the
-    /// remaining TTL shifts the absolute time.
+    /// Whether two expiration times match within the tolerance, either directly or after correcting for clock skew. If
+    /// a key was copied with a relative TTL, its absolute expiration time is shifted by the skew between the two
+    /// servers.
     fn is_near(&self, a_ms: i64, b_ms: i64) -> bool {
         let skew_ms = self.now_ms[0] - self.now_ms[1];
         a_ms.abs_diff(b_ms) <= self.tolerance_ms

@@ -26,8 +26,8 @@ pub struct ClusterView {
     /// The master addresses that this node advertises to clients, keyed by node ID. Empty if CLUSTER SLOTS was skipped
     /// or refused.
     pub endpoints: HashMap<String, Address>,
-    /// The node IDs in each shard. Fetched only if a master has been replaced, because CLUSTER NODES does not show its
-    /// successor.
+    /// The node IDs in each shard, from CLUSTER SHARDS. Fetched only if a failed master has lost its slots, because
+    /// CLUSTER NODES does not show which node replaced it.
     pub shards: Vec<Vec<String>>,
     /// The hostname that this node announces to clients, if it does not resolve on this machine.
     pub unresolved_name: Option<String>,
@@ -86,8 +86,9 @@ impl ClusterView {
         Ok(())
     }
 
-    /// Returns the address to which this node redirects clients for `master`. An announced hostname is normalized to
-    /// the IP address, because nodes may prefer either.
+    /// Returns the address to which this node redirects clients for `master`. The master's hostname is replaced by its
+    /// IP address, so that results are comparable between nodes with different `cluster-preferred-endpoint-type`
+    /// settings.
     pub fn redirect_to(&self, master: &Node) -> Address {
         let given = self.endpoints.get(&master.id).unwrap_or(&master.address);
         let is_alias = given.host.is_empty() || Some(&given.host) == master.hostname.as_ref();

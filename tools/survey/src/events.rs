@@ -11,7 +11,8 @@ use std::collections::{HashMap, VecDeque};
 
 const EVENTS_MAX: usize = 100;
 
-/// The maximum age at which a past event is added. It is less than 24 hours, so that a time of day is unambiguous.
+/// The maximum age of an event from before the first poll. Events are shown with a time of day but no date, so the
+/// limit is less than 24 hours.
 const AGE_MAX_MS: u64 = 23 * 3_600_000;
 
 /// Nodes that started within this interval of each other are reported in a single event.

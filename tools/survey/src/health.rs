@@ -47,15 +47,16 @@ fn shard(found: &Shard<Member>, targets: &Targets, now_ms: u64) -> Shard {
     Shard { number: found.number, name: found.name.clone(), slots: found.slots.clone(), nodes }
 }
 
-/// Derives each replica's status from its master's in-sync set. Redis and Valkey replicas, and replicas that are not in
-/// cluster mode, do not know their own status.
+/// Marks each replica as inside or outside its master's in-sync set (the replicas that must acknowledge each write).
+/// This uses the master's report, because only Balas replicas in cluster mode know their own status.
 fn mark_members(nodes: &mut [Node]) {
     let [Node { role: Role::Master, in_sync: Some(master), .. }, replicas @ ..] = nodes else { return };
     if master.status == InSyncStatus::Off {
         return;
     }
-    // Mark unlisted replicas as `Outside` only if every ID in the set matches a known replica. Without cluster mode,
-    // the master may list a replica under a different address.
+    // Mark unlisted replicas as `Outside` only if every entry in the set matches a known replica. Without cluster mode
+    // the entries are addresses, so an unmatched entry could be another address of a replica that appears to be
+    // unlisted.
     let knows_all = master.set.iter().all(|id| replicas.iter().any(|replica| replica.id == *id));
     for replica in replicas {
         let is_listed = master.set.contains(&replica.id);

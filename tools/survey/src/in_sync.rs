@@ -50,7 +50,8 @@ pub enum InSyncStatus {
     Alone,
     /// A master that refuses writes because of `min-sync-replicas`.
     TooFew,
-    /// A master that serves no keys.
+    /// A master that serves no keys until a majority of the masters have stored its in-sync set, and every replica in
+    /// that set has promised not to start an election.
     Waiting,
     /// A replica that has all acknowledged writes.
     Member,

@@ -21,8 +21,8 @@ const PAUSE_PER_CLIENT_MS: u64 = 1;
 /// The time between two requests for the counters of all slots.
 const SLOTS_PAUSE_MS: u64 = 3000;
 
-/// How long counters are retained once they are no longer requested. They are not dropped immediately, because
-/// different dashboard pages request different details.
+/// How long slot and command counters are retained once polls stop requesting them. A rate needs the previous counters,
+/// and polls for other dashboard pages, which request different details, can come in between.
 pub(crate) const UNREQUESTED_MS: u64 = 15_000;
 
 /// The maximum length of a name, key or command.
@@ -78,8 +78,8 @@ impl Inspector {
         })
     }
 
-    /// Reads CLIENT LIST. The delay until the next call is based on the number of clients in the reply, because
-    /// `connected` is 0 if INFO is denied.
+    /// Reads CLIENT LIST, unless `connected`, the client count from INFO, is too high. The delay until the next call is
+    /// based on the number of clients in the reply instead, because `connected` is 0 if INFO is denied.
     fn read_clients(&mut self, link: &mut Link, connected: u64) -> Result<(), ClientError> {
         if connected > CLIENTS_MAX {
             self.clients = missing(format!(

@@ -111,7 +111,8 @@ impl Survey {
         for auth in [&mut logins.servers, &mut logins.sentinels] {
             auth.socket.timeouts = Timeouts { connect: TIMEOUT, io: TIMEOUT };
             auth.socket.reply_limit = Some(REPLY_LIMIT);
-            // A live survey needs no identity checks: each reply identifies its node, and connections stay open.
+            // Turn off the client's check that each new connection reaches the expected node. A live survey does not
+            // need it: each reply identifies its node, and connections stay open.
             auth.known_nodes = None;
         }
         Survey::with_scope(seed, logins, Scope::Live)
@@ -187,7 +188,8 @@ impl Survey {
             self.layout.members().filter_map(|member| Some((member.target.as_ref()?, Some(member))));
         let view_pause_ms = self.layout.view_pause_ms();
         let mut awaited = BTreeSet::new();
-        // Always query the seed, even if it is not a member, because all other addresses can become invalid.
+        // Always query the seed address, even if no node in the layout uses it. If all nodes change their addresses,
+        // the seed is the only way to find them again.
         for (address, member) in members.chain([(&self.seed, None)]) {
             if !asked.insert(address.clone()) {
                 continue;

@@ -13,7 +13,8 @@ pub(crate) const CLIENT_NAME: &str = "balas-survey";
 /// The reply limits, large enough for the longest CLIENT LIST that is ever requested.
 pub const REPLY_LIMIT: ReplyLimit = ReplyLimit { bytes: 16 << 20, time: Duration::from_secs(15) };
 
-/// The delay before retrying after NOPERM or WRONGPASS, which nodes count and log.
+/// The delay before retrying after NOPERM or WRONGPASS. It is long because the node records each denial in its error
+/// statistics and ACL LOG.
 pub(crate) const DENIED_PAUSE_MS: u64 = 30_000;
 
 /// The delay before retrying after ERR, for example for an unknown command.
@@ -57,7 +58,8 @@ pub struct Link {
     refusals: HashMap<String, (Refusal, u64)>,
     /// The last login error, with the time of the next attempt.
     wrong_password: Option<(String, u64)>,
-    /// The authenticated username. Cleared if the node rejects ACL DRYRUN.
+    /// The authenticated username, used to check permissions with ACL DRYRUN. Cleared to disable that check if the node
+    /// rejects ACL DRYRUN itself.
     user: Option<String>,
     /// The ID of the connection in CLIENT LIST.
     pub client_id: Option<u64>,
@@ -162,13 +164,13 @@ impl Link {
         reply
     }
 
-    /// Like [`Link::call`], for a reply in the format of INFO.
+    /// Runs a command and parses its reply as INFO-style `name:value` lines.
     pub fn info(&mut self, args: &[&str]) -> Result<Info, ClientError> {
         Ok(Info::parse(&self.call(args)?.text()))
     }
 
-    /// Like [`Link::call`], for a command that may be unsupported or denied. Such a refusal is cached for a while, so
-    /// that the command is not resent on every poll.
+    /// Runs a command that the node may not support or allow. A refusal is cached for a while, so that the command is
+    /// not resent on every poll.
     ///
     /// Requires: the link is connected. Otherwise, an authentication error would be cached as a rejection of this
     /// command.
@@ -193,8 +195,8 @@ impl Link {
         Ok(Err(refusal))
     }
 
-    /// Like [`Link::optional`], for admin commands. Checks with ACL DRYRUN first if permitted, to avoid leaving a
-    /// denial in ACL LOG.
+    /// Runs an admin command, caching refusals as [`Link::optional`] does. If possible, first checks with ACL DRYRUN
+    /// that the user may run the command, to avoid leaving a denial in ACL LOG.
     pub fn privileged(&mut self, args: &[&str]) -> OptionalReply<Value> {
         if let Some(user) = self.user.clone() {
             match self.optional(&[&["ACL", "DRYRUN", &user], args].concat())? {

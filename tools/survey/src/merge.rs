@@ -10,7 +10,8 @@ use super::target::Targets;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The note shown for a node whose latest reply was to a different request.
+/// The note shown for a node whose latest reply lacks the requested details, because it answers an earlier poll that
+/// did not ask for them.
 const PENDING: &str = "waiting for the reply";
 
 /// The nodes whose details were requested: each node's address and, if it is responding, its latest sample.

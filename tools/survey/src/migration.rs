@@ -3,7 +3,8 @@
 use client::topology::SlotRange;
 use client::{Info, Value, attribute, printable};
 
-/// The state in which the source has given up the slots, and neither node serves them.
+/// The migration state in which the source has given up the slots but the target has not taken them yet, so neither
+/// node serves them.
 pub const GRANTED: &str = "failover-granted";
 
 /// An entry of CLUSTER GETSLOTMIGRATIONS. The source and target list a migration under the same name. The string fields

@@ -50,8 +50,8 @@ impl Survey {
         Ok(self)
     }
 
-    /// Like [`Survey::of_sentinels`], but always polls all Sentinels and measures the servers' error and eviction
-    /// rates. Also returns any configuration problems.
+    /// Polls all Sentinels in a group and the servers that they monitor, twice if necessary to measure the servers'
+    /// error and eviction rates. Also returns any configuration problems.
     pub fn of_sentinels_with_rates(
         seed: &Address,
         logins: &Logins,

@@ -1,8 +1,9 @@
 //! The thread pool on which each `Survey` (a poller for one deployment) queries its nodes.
 //!
-//! All surveys in a process share the threads, which never exit. The thread limit therefore holds for any number of
-//! dashboard users, and the server's allocator, which keeps a counter for every thread that has ever run, does not
-//! accumulate counters.
+//! All surveys in a process share the threads, so the thread limit holds for any number of dashboard users.
+//!
+//! The threads never exit. The dashboard runs inside the server, whose allocator keeps a counter for every thread that
+//! has ever run, so repeatedly spawning threads would leak counters.
 
 use super::probe::{Probe, Query, Sample};
 use crate::clock::Stopwatch;

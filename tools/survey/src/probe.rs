@@ -85,7 +85,8 @@ pub struct Sample {
 pub struct Probe {
     pub link: Link,
     history: History,
-    /// A separate history for polls that request command statistics, because other polls can come in between.
+    /// The counters from only those polls that request command statistics. Per-command rates need two such samples, and
+    /// `history` also contains polls without them.
     command_history: History,
     /// The cached `INFO dashboard` reply, and when to refresh it.
     dashboard: (Info, u64),
@@ -161,8 +162,9 @@ impl Probe {
         outcome
     }
 
-    /// Adds the node's configuration to `sample`. Sends only INFO unless `compares` is set. A failure leaves the rest
-    /// of the sample valid.
+    /// Adds the node's configuration to `sample`. Users, directives, libraries and indexes are read only if `compares`
+    /// is set, meaning that they will be compared between nodes. Otherwise only INFO sections are read. A failure
+    /// leaves the rest of the sample valid.
     fn add_setup(&mut self, sample: &mut Sample, compares: bool) {
         let period = self.link.now_ms() / SETUP_PERIOD_MS;
         let link = &mut self.link;
@@ -205,7 +207,9 @@ impl Probe {
             }
         }
         self.measure(&mut sample);
-        // Read `min-replicas-to-write` only if there are good replicas. With none, writes fail for any nonzero value.
+        // To tell whether the node rejects writes, we compare its number of good replicas with `min-replicas-to-write`.
+        // INFO reports that number only if the setting is nonzero, so a count of 0 is always too low and needs no
+        // CONFIG GET.
         if sample.info.number("min_slaves_good_slaves").is_some_and(|good| good > 0) {
             self.read_settings(&mut sample, &["min-replicas-to-write"])?;
         }

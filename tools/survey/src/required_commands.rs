@@ -72,7 +72,9 @@ impl CommandCheck {
         let clients = clients.text();
         let mut users = users_of(&clients, |name| name.starts_with("sentinel-") && name.ends_with("-pubsub"));
         if users.is_empty() {
-            // Look among the unnamed clients, because a Sentinel that is denied CLIENT SETNAME has no name.
+            // No client has a Sentinel's name, perhaps because ACLs deny the Sentinels CLIENT SETNAME. Assume that an
+            // unnamed subscriber is a Sentinel if its user may not set a name but may publish on the Sentinel hello
+            // channel.
             for user in users_of(&clients, str::is_empty) {
                 let mut may_run = |need| needs.may_run(link, &user, &need);
                 if may_run(need("CLIENT SETNAME", &["name"]))? == Some(false)

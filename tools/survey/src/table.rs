@@ -81,7 +81,7 @@ pub fn lag(replica: &Info, master: Option<&Info>) -> String {
     master.and_then(|master| lag_bytes(replica, master)).map_or(String::new(), bytes)
 }
 
-/// Like [`lag`], as a number. Returns `None` if the replica has no link to its master.
+/// Returns how many bytes a replica is behind its master, or `None` if its link is down or an offset is unknown.
 pub fn lag_bytes(replica: &Info, master: &Info) -> Option<u64> {
     let lag = master.offset()?.saturating_sub(replica.replica_offset()?);
     (replica.is_linked()).then_some(lag)

@@ -28,12 +28,14 @@ impl Terminal {
         Ok(terminal)
     }
 
-    /// Enters raw mode and the alternate screen, even if a shell has changed the modes. Forces a full redraw.
+    /// Enters raw mode and the alternate screen, and forces a full redraw. Also called on resume, because the shell may
+    /// have reset the terminal modes while the process was suspended.
     pub(crate) fn enter(&mut self) -> io::Result<()> {
         terminal::disable_raw_mode()?;
         terminal::enable_raw_mode()?;
         execute!(io::stdout(), EnterAlternateScreen, Clear(ClearType::All))?;
-        // Clear the buffer that the next frame is diffed against.
+        // ratatui draws only the cells that differ from the previous frame. Clear its copy of that frame, because the
+        // screen is now blank.
         self.inner.swap_buffers();
         Ok(())
     }

@@ -102,7 +102,7 @@ impl Machine {
     /// Decides which replicas join or leave the in-sync set. `acked` contains the offsets acknowledged by the connected
     /// replicas. A synchronous master must call this about ten times per second.
     ///
-    /// Requires: the server has followed [`Machine::commit_rule`] since before it read `round`.
+    /// Requires: the server applied the current [`Machine::commit_rule`] before it sampled the offsets in `round`.
     pub fn review_replicas(&mut self, cx: &mut Cx<'_>, round: ReviewContext, acked: &[(NodeId, u64)]) {
         let start = cx.out.len();
         if self.is_in_doubt() {
@@ -205,9 +205,11 @@ impl Machine {
         }
     }
 
-    /// Adds a dropped replica back to the set if it is the only intact witness, so that it can be elected. Without
-    /// this, a replica that needs a full sync would be stuck: it could not be elected, and the master would refuse the
-    /// sync forever.
+    /// Adds a dropped replica back to the set if it is the only intact witness, so that it can be elected.
+    ///
+    /// This breaks a deadlock that arises if the replica needs a full sync. The master refuses full syncs while it is
+    /// in doubt, and stays in doubt until the replica connects. The replica cannot take over either, because it is not
+    /// a member.
     ///
     /// This is safe because the witnesses include every replica in the last stored set. Either this replica is in that
     /// set, or the set has no intact member.
@@ -236,8 +238,11 @@ impl Machine {
         self.membership(self.me, idx) == Some(true) && self.says_intact(idx) == Some(true)
     }
 
-    /// Whether a full sync could destroy the only copy of acknowledged writes: this master is in doubt, or its
-    /// predecessor may still be [re-elected](crate::machine::reelection).
+    /// Whether a full sync of `replica` could destroy the only copy of acknowledged writes.
+    ///
+    /// That is possible until this master's first set is stored. After a restart, the replica may have writes that this
+    /// master has lost. After a promotion, the previous master may still be [re-elected](crate::machine::reelection),
+    /// and relies on the replica to have the writes that it acknowledged.
     pub fn must_refuse_full_sync(&self, replica: &NodeId) -> bool {
         let may_be_intact = |idx| self.says_intact(idx) != Some(false);
         self.awaits_first_set()
@@ -311,8 +316,9 @@ impl Machine {
         if beat_ms.is_none() || peer.beat_sent_ms.is_none_or(|sent_ms| cx.steady_ms - sent_ms >= SAME_ECHO_MS)
         {
             peer.beat_sent_ms = Some(cx.steady_ms);
-            // Withhold the offset from a non-intact replica until this master's first set is stored. A replica becomes
-            // intact by reaching this offset, and must not do so any earlier.
+            // A replica becomes intact by reaching the offset in a beat. Withhold the offset from a non-intact replica
+            // until this master's first set is stored: before that, the previous master may still be re-elected, so
+            // this master's data is not yet authoritative.
             let may_tell = !self.awaits_first_set() || self.says_intact(sender) == Some(true);
             let log_end = (self.in_sync.is_intact && may_tell).then_some(self.replication.repl_offset);
             for link in self.answered_links(sender) {
@@ -463,7 +469,8 @@ impl Machine {
         let is_due = |(idx, node): &(NodeIdx, &Node)| {
             let peer = &node.in_sync;
             // Until there is a quorum, also resend to voters that have confirmed. Each confirmation lists the masters
-            // that the voter recognizes, and that list may have changed.
+            // that its sender recognizes as voters, and confirmations count only if their senders recognize each other.
+            // An updated list may therefore complete the quorum.
             (open_since_ms.is_some() || peer.stored != Some(stamp))
                 && node.abilities.knows_sets == Some(true)
                 && (node.is_voter() || node.master == Some(self.me))

@@ -16,8 +16,9 @@ use crate::machine::{Cx, DatasetOrigin, LinkId, LogLevel, Machine, MasterLinkSta
 use crate::roster::STEP_MAX_MS;
 use crate::wire::{HeartbeatKind, ShortMessage};
 
-/// How long a member waits without a beat before it runs for election. A member that is promoted sooner needs its old
-/// master's acknowledgment for every write until this time has passed.
+/// How long a member waits without a beat before it runs for election. The master may serve clients for almost this
+/// long on its last lease. A member that is promoted sooner, as in a manual failover, therefore needs its old master's
+/// acknowledgment for every write until this time has passed.
 pub(crate) const SILENCE_MS: i64 = 850;
 /// After this time without a beat, the members exchange their offsets, and ping the voters.
 const EXCHANGE_AFTER_MS: i64 = 500;
@@ -156,7 +157,9 @@ impl Machine {
         self.nodes[sender].in_sync.promised_until_ms = Some(cx.steady_ms + SILENCE_MS);
         let watch = &mut self.in_sync.watch;
         watch.beat = Some((run, sent_ms));
-        // A restarted master that may lack writes counts as silent until this replica has accepted its data.
+        // A beat has no offset (`log_end`) if the master has restarted and may lack writes. Such a beat resets the
+        // silence timer only if the replication link is up, which means that this replica has accepted the master's
+        // data. Otherwise, the timer runs out and this replica can take over.
         if log_end.is_some() || matches!(self.replication.master_link, MasterLinkState::Up { .. }) {
             (watch.counted_ms, watch.silent_ms, watch.began_unix_ms) = (Some(cx.steady_ms), 0, cx.now_ms);
         }

@@ -139,8 +139,8 @@ impl Machine {
             && self.transfers.may_have_taken(slot)
     }
 
-    /// Whether a replica may have data that this master lost in a restart. Migrations must wait in that case, because a
-    /// new write would mask the loss.
+    /// Whether a replica may have data that this master lost in a restart. Migrations must wait in that case: they add
+    /// and delete keys, and after such writes the replica's data would no longer appear newer than this master's.
     fn may_be_outranked(&self) -> bool {
         self.me().is_master() && (self.is_in_doubt() || self.state.is_restarted_master)
     }
@@ -332,7 +332,8 @@ impl Machine {
         self.todo.save_and_sync();
         self.todo.save_and_update();
         self.broadcast_pong(cx, super::send::PongRecipients::Everybody);
-        // Request leases now: a master needs them to accept writes, and has none yet if these are its first slots.
+        // To accept writes, a master needs leases: promises from the other masters not to vote for its replicas.
+        // Request them now, because this node has none yet if these are its first slots.
         self.renew_lease(cx);
     }
 }

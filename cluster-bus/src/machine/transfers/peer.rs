@@ -1,5 +1,9 @@
 //! The ownership exchange between a migration's source and target. Each resends its stage until the other responds, so
 //! the same messages also settle the outcome after a restart or failover.
+//!
+//! In a successful exchange, the target reports `Prepared` once it has all the data, and the source answers `Released`.
+//! The target then claims the slots and reports `Taken`. The source stops claiming them and answers `Left`. A canceled
+//! migration ends as `Withdrawn` on the source and `Abandoned` on the target.
 
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log};
@@ -125,8 +129,8 @@ impl Machine {
         // successor claimed it.
         let is_senders = |slot| self.slots.owner(slot).is_none() || self.is_in_shard_of(slot, sender);
         let are_senders = theirs.slots.iter().all(is_senders);
-        // The source may be claiming the slots legitimately, if this node has been replaced and its successor migrated
-        // them back.
+        // A source that reports `Left` but claims the slots has acquired them again: this node has been replaced, and
+        // its successor migrated them back. This node must not override that claim with a greater epoch.
         let has_them_again = theirs.slots.iter().any(|slot| bitmap_has(header.slots, slot));
         match (theirs.stage, own) {
             (Stage::Abandoned, Some((at, Stage::Released, ..))) => self.set_stage(cx, at, Stage::Withdrawn),
@@ -168,8 +172,9 @@ impl Machine {
             | (Stage::Left, Some((at, Stage::Taken, ..))) => {
                 let entry = &mut self.transfers.entries[at];
                 entry.is_answered = !entry.has_source_left;
-                // The claim must wait until all synchronous replicas know the latest epoch. Ping those that may not, so
-                // that they learn the epoch and confirm it in their replies.
+                // The claim must wait until all synchronous replicas know the latest epoch, or one of them could be
+                // elected with a smaller epoch than the claim's. Ping those that may not know it, so that they learn
+                // the epoch and confirm it in their replies.
                 let links: Vec<LinkId> =
                     self.members_behind().filter_map(|idx| self.nodes[idx].inbound).collect();
                 for link in links {

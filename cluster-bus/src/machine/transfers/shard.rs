@@ -53,8 +53,9 @@ impl Machine {
     /// Replaces this replica's migrations with its master's, and confirms them.
     fn copy_transfers(&mut self, cx: &mut Cx<'_>, link: LinkId, master: NodeIdx, told: Vec<Transfer>) {
         if !self.nodes[master].abilities.is_balas {
-            // Stop treating the keys in discarded slots as stale. A Redis or Valkey master does not report key-by-key
-            // imports on the bus, so it may be importing those slots again.
+            // `discarded` lists the slots that earlier migrations emptied, so that any keys found in them count as
+            // stale. Clear it: a Redis or Valkey master does not report key-by-key imports on the bus, so it may be
+            // importing those slots again.
             self.transfers.discarded = Default::default();
         }
         if self.transfers().eq(&told) {
@@ -122,9 +123,10 @@ impl Machine {
         self.transfers.entries =
             saved.iter().map(|transfer| TransferEntry::new(transfer.clone(), cx.steady_ms)).collect();
         if self.me().is_master() {
-            // Abandon prepared imports, because the data files may lack imported keys and the source still has them.
-            // This is safe only if this node is alone in its shard: another node may have taken the slots, and would
-            // have the keys.
+            // Abandon prepared imports, because the data files may lack imported keys and the source still has them. To
+            // do so, reset them to `Importing`, which `inherit_transfers` turns into `Abandoned`. This is safe only if
+            // this node is alone in its shard. Otherwise, another node of the shard may have been promoted and taken
+            // the slots.
             let is_alone =
                 self.nodes.iter().all(|(idx, node)| idx == self.me || node.shard != self.me().shard);
             let prepared = self

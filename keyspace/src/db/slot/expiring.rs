@@ -15,7 +15,8 @@ use crate::table::{END, Item, POSITION_BITS, position};
 const RARE: usize = 16;
 /// The minimum number of keys at which a slot uses the bitmap.
 const MIN_KEYS: usize = 256;
-/// The bitmap is dropped when the key count, or the proportion of expiring keys, drifts by this factor.
+/// The bitmap is dropped once the key count has grown or shrunk by this factor since its creation, or once more than
+/// `TOLERANCE` keys in `RARE` have an expiry.
 const TOLERANCE: usize = 4;
 
 /// A bitmap of the table regions that may contain expiring keys. Each bit covers an equal range of
@@ -51,7 +52,8 @@ impl ExpiryBitmap {
     }
 
     /// Finds the next marked range that begins before `end`, calls `scan` for each of its buckets, and clears its mark.
-    /// Returns the scan position after the last bucket, or `end` if there is no such range.
+    /// To restore the invariant, the caller must mark each expiring key that `scan` finds. Returns the scan position
+    /// after the last bucket, or `end` if there is no such range.
     fn take_next(&mut self, cursor: u64, end: u64, mut scan: impl FnMut(u64) -> u64) -> u64 {
         let Some(first) = self.next(cursor).filter(|first| first << self.range_bits < end) else {
             return end;

@@ -62,7 +62,9 @@ pub(super) fn change_deadline(
 }
 
 impl Keyspace {
-    /// Like [`Keyspace::first_timed_hash`], for a set.
+    /// Returns the key of a set with members that expire, if there is one.
+    ///
+    /// Requires: the caller holds no slot lock.
     pub fn first_timed_set(&self) -> Option<Box<[u8]>> {
         self.first_key(Db::timed_key_counts, |slot| {
             slot.first_timed_of(Type::Set).map(|entry| entry.key().into())
@@ -111,7 +113,8 @@ impl SlotData {
     }
 
     fn with_deadline(&self, deadline: Deadline) -> impl Iterator<Item = &Entry> {
-        // Check the key first, because the values of non-matching entries are unlikely to be in the CPU cache.
+        // A deadline stores only part of its key's hash, so search the key's bucket for the matching entry. Check the
+        // key before the value, which is unlikely to be in the CPU cache.
         self.table.bucket_items(deadline.bucket_hash()).filter(move |entry| {
             deadline.is_of(deadline.at_ms(), entry.key())
                 && entry.first_field_expiry_ms() == Some(deadline.at_ms())

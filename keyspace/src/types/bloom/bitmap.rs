@@ -1,9 +1,11 @@
 //! `Bitmap`: the bit array of one Bloom filter layer.
 //!
-//! Each item sets bits all over the bitmap, so plain copy-on-write would copy every page after a few inserts during a
-//! snapshot. Instead, a large bitmap is split into segments, and writes to a shared segment go to an overlay. The
-//! overlay is merged in once the segment is no longer shared. If the overlay grows too large before then, it is merged
-//! into a copy of the segment.
+//! A snapshot shares the bitmap with the live filter until it has been saved. Each item sets bits all over the bitmap,
+//! so plain copy-on-write would copy every page after a few inserts.
+//!
+//! Instead, a large bitmap is split into segments, and writes to a shared segment go to an *overlay*, a map of the
+//! changed bytes. The overlay is merged in once the segment is no longer shared. If the overlay grows too large before
+//! then, it is merged into a copy of the segment.
 
 use crate::defragmenter::Defragmenter;
 use crate::prefetch::prefetch;

@@ -27,8 +27,8 @@ pub const EXPANSION_MAX: i64 = 1 << 15;
 pub const ERROR_RATE_MAX: f64 = 0.25;
 /// Maximum number of layers. Each layer halves the error rate, which underflows to 0 before this limit.
 const LAYERS_MAX: usize = 1100;
-/// The number of bytes that count as one unit of `free_effort`. Returning this much memory to the OS takes about as
-/// long as freeing one small allocation.
+/// The number of bitmap bytes that count as one allocation in `free_effort`, which estimates the cost of freeing a
+/// value. Returning this much memory to the OS takes about as long as freeing one small allocation.
 const BYTES_PER_EFFORT: u64 = 64 << 10;
 
 /// What happens when a filter is full.

@@ -125,8 +125,8 @@ impl CircleFilter {
                 () => 2.0 * EARTH_RADIUS_METERS * a.sqrt().asin(),
             }
         };
-        // For points on opposite sides of the earth, rounding may lead to NaN. These points count as inside,
-        // as in Redis.
+        // For points on opposite sides of the earth, rounding can make the distance NaN. Test with `>`, which is false
+        // for NaN, so that these points count as inside, as in Redis.
         if distance > self.radius_meters { None } else { Some(distance) }
     }
 }

@@ -8,8 +8,8 @@ use crate::types::listpack::Element;
 use crate::types::random::Selection;
 use std::collections::BTreeMap;
 
-/// A view of a hash's unexpired fields at a given time. With the table encoding, expired fields do not slow down any
-/// operation.
+/// A view of a hash's unexpired fields at a given time. Large hashes index their fields by expiry, so counting, listing
+/// or sampling the live fields stays fast even if most fields have expired.
 #[derive(Clone, Copy)]
 pub struct LiveFields<'a> {
     pub(super) hash: &'a HashValue,

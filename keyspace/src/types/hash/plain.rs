@@ -58,7 +58,7 @@ impl PlainHash {
         }
     }
 
-    /// See [`crate::Object::unshared_bytes`].
+    /// Returns the memory usage in bytes, excluding allocations shared with a clone of the hash.
     pub(crate) fn unshared_bytes(&self) -> usize {
         match self {
             PlainHash::FlatRecords(flat) => flat.capacity(),

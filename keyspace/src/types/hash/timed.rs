@@ -1,4 +1,5 @@
-//! Hashes with expiring fields, stored as flat records when small and as a table when large.
+//! Hashes with expiring fields. A small hash is stored as *flat records*: its fields and values lie in one buffer, much
+//! like a listpack. A large hash is stored as a hash table.
 
 use super::Field;
 use super::plain::PlainHash;

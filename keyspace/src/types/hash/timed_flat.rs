@@ -1,6 +1,8 @@
-//! A small hash with expiring fields: the flat records of a plain hash, plus a separate list of expiries. Adding the
-//! first expiry or removing the last needs no conversion of the records, and finding the earliest expiry does not scan
-//! them.
+//! A small hash with expiring fields.
+//!
+//! As in a small hash without expiries, each field and its value form a *record*, and the records lie in one buffer.
+//! The expiries are kept in a separate list, and refer to records by index. Adding the first expiry or removing the
+//! last therefore leaves the records unchanged, and finding the earliest expiry does not scan them.
 //!
 //! When stored inline in a keyspace entry, the hash is packed as follows (sizes in bytes):
 //!

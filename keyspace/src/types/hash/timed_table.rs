@@ -80,7 +80,10 @@ impl TimedTable {
         self.expiring.share(name, 1).or_else(|| self.lasting.share(name, 1))
     }
 
-    /// See [`PackedTable::scan`]. A field is visited exactly once even if it moves between the tables.
+    /// Visits the next batch of fields, for HSCAN. Returns the next cursor, or 0 when the scan is complete.
+    ///
+    /// A field moves between the two tables when it gains or loses its expiry. Each call scans the same range of name
+    /// hashes in both tables, so such a field is still visited exactly once.
     pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(Field<'_>)) -> u64 {
         let span = self.lasting.span(cursor).min(self.expiring.span(cursor));
         self.lasting.scan_span(span, |record| visit(lasting_field(record)));

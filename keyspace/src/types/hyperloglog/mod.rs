@@ -93,8 +93,8 @@ fn raise_sparse(
     match sparse::raise(hll, cursor, index, rank, max_bytes)? {
         sparse::RaiseOutcome::No => Ok(false),
         sparse::RaiseOutcome::Yes => {
-            // Invalidate the cached cardinality now: if a later element hits corrupt data, the caller returns early
-            // without doing so.
+            // Callers invalidate the cached cardinality only after their last update. If a later update finds corrupt
+            // data, they return early and skip that step, so invalidate it here too.
             outdate(hll);
             Ok(true)
         }

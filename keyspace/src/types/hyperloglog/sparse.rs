@@ -161,7 +161,8 @@ pub(super) fn raise(
         if index < first + run.len {
             break run;
         }
-        // Keep the cursor one run before the point where merging starts, so that the merge cannot invalidate it.
+        // The next call resumes at `cursor`, so it must still point to the start of a run after this update.
+        // `merge_from` may rewrite the runs from `before` onward, so keep the cursor one run earlier.
         *cursor = before;
         before = Cursor { at, first };
         at += run.bytes();

@@ -1,6 +1,7 @@
 //! The nodes of a quicklist. In memory, a node is a [`Chunk`]. In RDB files, it is a listpack.
 //!
-//! Compressed nodes use the RDB format, so they can be saved as is. Readers decompress them into a temporary buffer.
+//! A compressed node is an LZF-compressed listpack, as in RDB files, so it can be saved as is. Readers decompress it
+//! into a temporary buffer.
 
 use super::End;
 use crate::defragmenter::Defragmenter;
@@ -166,7 +167,8 @@ impl Node {
         })
     }
 
-    /// Returns the indices of up to `most` elements that equal `text`. See [`matches()`].
+    /// Finds up to `most` elements equal to `text`, searching from the end given by `from`. Returns their indices in
+    /// ascending order.
     pub(super) fn matches(&self, from: End, most: usize, text: &[u8]) -> Vec<usize> {
         match &self.0 {
             // Iterating the chunk directly is faster than going through `NodeIter`.
@@ -328,7 +330,8 @@ impl PackedNode {
         tail
     }
 
-    /// See [`Chunk::shrink_if_sparse`]. Does nothing if a snapshot shares the memory.
+    /// Moves the elements to a smaller allocation if enough capacity is unused, unless the chunk is shared with a
+    /// snapshot.
     pub fn shrink_if_sparse(&mut self) {
         let elements = self.len();
         if let Some(chunk) = Arc::get_mut(&mut self.chunk) {

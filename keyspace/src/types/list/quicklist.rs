@@ -1,8 +1,9 @@
-//! The quicklist: a deque of [`Node`]s.
+//! The quicklist: a deque of [`Node`]s. A *packed* node holds many small elements, and a *plain* node holds a single
+//! large one.
 //!
 //! Node boundaries are visible to clients: they appear in DUMP output, and determine when a list converts back to
-//! `listpack`. The rules for filling, splitting and merging nodes therefore match Redis, except for
-//! [`NodeLimit::memory_bytes`].
+//! `listpack`. The rules for filling, splitting and merging nodes therefore match Redis, with one exception: under the
+//! default limit, nodes are kept slightly smaller to save memory (see [`NodeLimit::memory_bytes`]).
 
 use super::node::{Node, PackedNode, matches};
 use super::{End, InsertSide};
@@ -106,8 +107,8 @@ fn is_plain(element: &[u8], limits: &Limits) -> bool {
 ///
 /// **Invariant:** no node is empty, and `len` is the sum of the nodes' lengths.
 ///
-/// **Invariant:** a node is compressed if and only if it is an inner node and compression saves memory. See
-/// [`Quicklist::settle`].
+/// **Invariant:** a node is compressed if and only if `compress_depth` is nonzero, the node has at least that many
+/// nodes on each side, and compressing it saves memory.
 #[derive(Clone, Default, Debug)]
 pub struct Quicklist {
     nodes: VecDeque<Node>,
@@ -165,7 +166,7 @@ impl Quicklist {
         Some(Cursor { node, offset })
     }
 
-    /// See [`super::ListValue::visit_while`].
+    /// Calls `visit` for the elements at `indices` until it returns `Break`. Iterates in reverse if `from` is the tail.
     #[inline]
     pub(super) fn visit(
         &self,
@@ -257,8 +258,8 @@ impl Quicklist {
         };
     }
 
-    /// Shrinks the node at one end after a removal. Skipped for long lists, where the saving is too small to justify
-    /// the copy.
+    /// Frees unused capacity in the node at one end after a removal. Skipped for long lists, where the saving is too
+    /// small to justify copying the node.
     #[inline]
     fn fit_outermost(&mut self, end: End) {
         if self.nodes.len() < LONG_NODES

@@ -120,7 +120,8 @@ impl DecimalFloat {
         let value = ScaledFloat::normalized(fraction, exponent).times(power);
         let mut upper = upper.times(power);
         let mut lower = lower.times(power);
-        // Each product can be off by one unit in the last place, so narrow the interval at both ends.
+        // Any number between `lower` and `upper` must parse back to the same double. The multiplications above can each
+        // be off by one unit in the last place, so narrow that interval at both ends.
         upper.mantissa -= 1;
         lower.mantissa += 1;
         Self::between(value, upper, lower.mantissa, -decimal_exponent)
@@ -164,7 +165,9 @@ impl DecimalFloat {
         }
     }
 
-    /// Decrements the last digit as long as the result gets closer to the value and stays in the interval.
+    /// Decrements the last digit as long as the result gets closer to the exact value and still parses back to the same
+    /// double. `delta` is the width of the interval of such numbers. `rest` and `to_value` are the distances from its
+    /// upper end to the current digits and to the exact value. `step` is one unit of the last digit.
     fn round(&mut self, delta: u64, rest: u64, step: u64, to_value: u64) {
         let mut rest = rest;
         while rest < to_value

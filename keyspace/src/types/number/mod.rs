@@ -7,7 +7,8 @@ mod powers_of_ten;
 
 pub use double_text::{append_double, double_text, shortest_double_text};
 pub use long_double::LongDouble;
-/// Accepts only the canonical form of an integer, so a collection can store the integer instead of the text.
+/// Parses an integer in canonical form only: `7`, but not `07` or `+7`. Formatting the result reproduces the original
+/// text, so a collection can store the integer instead.
 pub use protocol::number::parse_i64;
 
 /// The maximum length of an `i64` in decimal, including the sign.

@@ -198,7 +198,8 @@ impl SetValue {
 #[derive(Default)]
 pub struct SetBuilder {
     set: SetValue,
-    /// Takes over all members from `set` once it outgrows the compact encodings.
+    /// Created once `set` outgrows the intset and listpack encodings. From then on, it collects all members, including
+    /// those already in `set`.
     table: Option<Builder<1>>,
 }
 

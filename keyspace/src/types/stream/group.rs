@@ -40,8 +40,8 @@ pub struct PendingEntry {
     pub delivery_time_ms: i64,
     pub delivery_count: u64,
     owner: ConsumerId,
-    /// Breaks ties between entries with the same delivery time in the group's `ClaimQueue`. 0 if the group has no
-    /// queue.
+    /// Breaks ties when XREADGROUP CLAIM orders pending entries by delivery time: a later delivery gets a higher
+    /// number. 0 until the group's first XNACK or CLAIM creates its `ClaimQueue`.
     pub(super) sequence: u32,
 }
 
@@ -389,8 +389,8 @@ impl GroupLoader {
 }
 
 impl Group {
-    /// Defragments one leaf of one of the group's trees. The position is a tree number and a rank in that tree,
-    /// starting at (0, 0). Returns the next position, or `None` when done.
+    /// Defragments one leaf of the B+ trees (`OrderedMap`s) that track the group's pending entries. `index` selects the
+    /// tree and `rank` an item in it, starting at (0, 0). Returns the next such position, or `None` when done.
     pub(super) fn defragment_leaf(
         &mut self,
         defragmenter: &mut Defragmenter,

@@ -171,8 +171,9 @@ fn split(text: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
     }
 }
 
-/// Parses a `u64` like Redis, which uses its own parser and then `strtoull`: leading white space, signs and
-/// zeros are allowed, and a negative number can wrap around.
+/// Parses a `u64` like Redis, which first tries a strict `i64` parser and then falls back to `strtoull`. The fallback
+/// allows leading whitespace, a sign and leading zeros, and wraps negative numbers around. As a result, `-1` is
+/// rejected but `-01` is accepted.
 fn parse_u64(text: &[u8]) -> Option<u64> {
     if let Some(value) = parse_i64(text) {
         return u64::try_from(value).ok();

@@ -13,8 +13,11 @@ use std::ops::RangeInclusive;
 use triomphe::Arc;
 use twox_hash::XxHash3_128;
 
-/// The `by_age` time of a producer that was just loaded from a file. It sorts first, so that the next expiry run clamps
-/// any record times that are in the future. The loader cannot do that, because it has no clock.
+/// The placeholder time under which a producer loaded from a file is put in the `by_age` heap.
+///
+/// A loaded record takes its time from its entry ID, which may be in the future and must then be capped at the current
+/// time. The loader has no clock, so it uses this value, which sorts first. The next call to `IdmpState::expire` then
+/// visits the producer and caps its times.
 const JUST_LOADED: u64 = 0;
 
 /// The options of XCFGSET.

@@ -27,8 +27,9 @@ impl StreamValue {
     /// Advances a group's last delivered ID to `id`, for XCLAIM LASTID. Returns `false` if the group does not exist or
     /// has already reached `id`.
     ///
-    /// If `id` is the next entry's ID, the entry counts as read, because Redis 7.2 replicates a read only as this
-    /// LASTID update.
+    /// A Redis 7.2 primary replicates XREADGROUP as one XCLAIM with LASTID per entry, and does not send the group's
+    /// `entries-read`. To keep that counter correct on a replica, advancing to the very next entry counts as reading
+    /// it.
     pub fn advance_group(&mut self, group: &[u8], id: StreamId) -> bool {
         let Inner { nodes, groups, marks, .. } = &mut *self.inner;
         let Some(group) = groups.get_mut(group).filter(|group| id > group.last_id) else { return false };

@@ -247,8 +247,9 @@ impl ValueType for StreamValue {
             rest.next().map(|(id, _)| u128::from(id.ms) << 64 | u128::from(id.seq))
         });
         defragmenter.once(|defragmenter| groups.defragment(defragmenter));
-        // The resume position `at` packs a group index, the index of one of that group's trees, and a rank in that
-        // tree.
+        // Each group tracks its pending entries in several B+ trees, which are moved one leaf at a time. The resume
+        // position `at` packs the group's index (top 32 bits), the tree's index (next 32 bits) and a rank in that tree
+        // (low 64 bits).
         defragmenter.part(|defragmenter, at| {
             let (number, position) = ((at >> 96) as usize, ((at >> 64) as u32 as usize, at as u64 as usize));
             defragmenter.spend(number / 16);
@@ -477,7 +478,9 @@ impl StreamValue {
     }
 
     /// Returns the ID of the first entry, even if that entry is marked as deleted, or `StreamId::MAX` if there is none.
-    /// This ID is the threshold sent to replicas after an approximate MINID trim.
+    ///
+    /// The result of `MINID ~` depends on node boundaries, which can differ on a replica. Such a trim is therefore
+    /// propagated as an exact trim, with this ID as the threshold.
     pub fn first_id_with_deleted(&self) -> StreamId {
         let first = self.inner.nodes.first();
         let first = first.and_then(|(&master, node)| node.entries(master).next());
@@ -677,7 +680,8 @@ impl StreamValue {
             .map(|(&id, node)| (id, node.to_listpack()))
     }
 
-    /// See [`crate::listpack::is_ambiguous`].
+    /// Returns whether any node to be saved has an element whose listpack encoding differs between Redis versions. See
+    /// [`crate::listpack::is_ambiguous`].
     pub fn has_ambiguous_element(&self) -> bool {
         self.inner.nodes.values().any(|node| node.live() > 0 && node.has_ambiguous_element())
     }

@@ -339,8 +339,8 @@ impl Node {
         self.listpack_bytes + int_entry_len(self.live.into()) + int_entry_len(self.deleted.into())
     }
 
-    /// Whether the node's listpack has an ambiguous element (see `listpack::is_ambiguous`). Deleted entries count,
-    /// because they are saved too.
+    /// Whether the node has an element whose listpack encoding differs between Redis versions (see
+    /// `listpack::is_ambiguous`). Deleted entries count, because they are saved too.
     pub(super) fn has_ambiguous_element(&self) -> bool {
         self.listpack_len() > listpack::AMBIGUOUS_LEN_MIN && self.to_listpack().has_ambiguous_element()
     }
@@ -376,8 +376,8 @@ impl Node {
     }
 
     fn from_listpack(pack: &Listpack) -> Option<Node> {
-        // Reject listpacks that could overflow a chunk's 4 GB limit: corrupt IDs can make a node 1.5 times as large as
-        // its listpack.
+        // Reject listpacks that could overflow a chunk's 4 GB limit. In a corrupt listpack, Δms can be negative, which
+        // takes ten bytes as a varint, so the node can be 1.5 times as large as the listpack.
         if pack.byte_len() > 2 * MAX_NODE_BYTES {
             return None;
         }

@@ -1,8 +1,11 @@
 //! Computes how many radix tree nodes Redis would need to index a stream, for XINFO STREAM.
 //!
-//! The tree has one node for each run of bytes that several keys share, one for each branch, and one for the end of
-//! each key. Counting them on every XINFO would be slow for large streams, so the count is updated whenever a key is
-//! added or removed.
+//! Redis indexes a stream's blocks of entries in a radix tree, whose *keys* are the blocks' first IDs as 16 big-endian
+//! bytes. That tree has one node for each run of bytes that several keys share, one for each branch, and one for the
+//! end of each key.
+//!
+//! Balas has no such tree, and deriving the count on every XINFO would be slow for large streams. The count is
+//! therefore updated whenever a key is added or removed.
 
 use super::{NodeMap, StreamId};
 
@@ -27,7 +30,8 @@ pub(super) fn nodes_for(others: &NodeMap, id: StreamId) -> u64 {
     if branch == shared {
         return end_of_key;
     }
-    // The new key divides a run of bytes that begins after the previous branch.
+    // The new key diverges inside an existing node, which holds the key bytes `run..branch`. That node becomes a
+    // branch, plus one node for any bytes before the point of divergence and one for any bytes after it.
     let run = before(first).max(after(last.unwrap_or(first))).map_or(0, |previous| previous + 1);
     end_of_key + u64::from(shared > run) + u64::from(branch > shared + 1)
 }

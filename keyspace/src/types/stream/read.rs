@@ -1,6 +1,7 @@
 //! Reading and claiming for a consumer group: XREADGROUP, XCLAIM, XAUTOCLAIM, XNACK.
 //!
-//! The results are replicated as XCLAIM commands, so each operation returns all entries that it has changed.
+//! These commands are propagated to the AOF and replicas by their effects, mostly as XCLAIM commands. Each operation
+//! therefore reports all entries that it has changed.
 
 use super::group::{ConsumerId, Group};
 use super::{Entry, EntryFinder, Inner, MAX_COUNT, PendingEntry, StreamId, StreamValue, forward};

@@ -44,8 +44,10 @@ impl Group {
 }
 
 impl StreamValue {
-    /// Returns whether any group refers to `id`. The search starts at the group named `first` and wraps around. When
-    /// groups acknowledge an entry in name order, this finds a reference almost immediately for all but the last group.
+    /// Returns whether any group refers to `id`. The search starts at the group named `first` and wraps around.
+    ///
+    /// After an acknowledgment, pass the acknowledging group as `first`. If groups acknowledge the entry in name order,
+    /// the next group still refers to it, so the search ends without rechecking all the earlier groups.
     pub fn is_referred_to(&self, id: StreamId, first: &[u8]) -> bool {
         let groups = &self.inner.groups;
         let refer = |names| groups.values_in(names).any(|group| group.refers_to(id));

@@ -16,7 +16,8 @@ use std::borrow::Cow;
 pub enum StringValue {
     /// A string in one contiguous buffer.
     Whole(Vec<u8>),
-    /// A string that was modified while its old contents were shared.
+    /// A string that was modified while a snapshot or pending reply still referred to it. Stored as the original plus
+    /// copies of the changed blocks.
     Patched(Box<PatchedString>),
     Compressed(CompressedString),
 }

@@ -5,10 +5,10 @@
 //!  changed   │     │ ███ │     │     │ ███ │ ███ │                       copies of the changed blocks
 //! ```
 //!
-//! A snapshot, the write log or a connection can share a string with the keyspace. Instead of copying the whole string,
-//! the first write creates a `PatchedString` and copies only the blocks that it changes. Once the old string is no
-//! longer shared, the changed blocks are merged back into it a few at a time ([`PatchedString::settle`]), and the value
-//! becomes an ordinary string again.
+//! A long string is *shared* while a snapshot, a pending reply, or a command queued for the AOF and replicas holds a
+//! reference to it. Instead of copying the whole string, the first write creates a `PatchedString` and copies only the
+//! blocks that it changes. Once the old string is no longer shared, the changed blocks are merged back into it a few at
+//! a time ([`PatchedString::settle`]), and the value becomes an ordinary string again.
 
 use super::{StringValue, extend_with_zeros};
 use crate::types::object::{Object, SharedObject};
@@ -19,8 +19,8 @@ use triomphe::Arc;
 
 /// The minimum length of a patched string. Shorter strings are copied in full instead.
 const MIN_BYTES: usize = 8 << 10;
-/// The block size, kept small because writes to a bitmap are scattered. With its reference count, a block takes 256
-/// bytes.
+/// The block size in bytes. It is small because commands such as SETBIT write to scattered offsets, and each write
+/// copies a whole block. With its reference count, a block takes 256 bytes.
 const BLOCK: usize = 248;
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 

@@ -1,4 +1,5 @@
-//! `StringRef`: uniform read access to a string, whether it is plain, patched or compressed.
+//! `StringRef`: uniform read access to a string, whether it is contiguous, compressed, or *patched* (stored as an
+//! unchanged original plus copies of the modified blocks).
 
 use super::{PatchedString, StringValue};
 use crate::dictionary::Compressed;

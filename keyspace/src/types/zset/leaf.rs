@@ -19,6 +19,8 @@ const STEP: usize = 8;
 /// The maximum number of member bytes that a lookup prefetches. This covers the whole leaf if its members are small.
 const PREFETCHED_BYTES: usize = 1024;
 
+/// A sorted run of members with their scores, stored in parallel arrays:
+///
 /// ```text
 /// scores  │ s₀ │ s₁ │ s₂ │ …        used by most comparisons
 /// hashes  │ h₀ │ h₁ │ h₂ │ …        used to find a member

@@ -77,8 +77,9 @@ pub(super) fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
         bound.is_before(score_of(score), || member.text(&mut buffer))
     };
     let (mut rest, mut skipped) = (Pairs::of(pack), 0);
-    // Skipping an element is cheaper than parsing its score, so advance in strides. A lexicographic bound gets a linear
-    // scan instead, as in Redis, because members with different scores are not in lexicographic order.
+    // Skipping an element is cheaper than parsing its score, so for a score bound, test only every `STEP`th element.
+    // This does not work for a lexicographic bound: if scores differ, the members are not in lexicographic order, so
+    // skipping could miss the element at which Redis' linear scan stops.
     if bound.score().is_some() && rest.clone().next().is_some_and(is_before) {
         const STEP: usize = 8;
         if rest.clone().next_back().is_some_and(is_before) {

@@ -91,6 +91,8 @@ struct Branch {
     len: usize,
 }
 
+/// The elements of a large sorted set, with a hash index for lookups by member.
+///
 /// **Invariants:** no leaf or branch is empty. Each branch's `firsts` and `counts` match its leaves. `index` has
 /// exactly one entry per member, which points to that member's leaf.
 #[derive(Clone, Default, Debug)]
@@ -201,7 +203,8 @@ impl Tree {
         Some(TreePath { offset: bound.partition(leaf.scores(), |offset| leaf.member(offset)), ..place })
     }
 
-    /// Like [`Tree::locate`], but returns the beginning of the leaf.
+    /// Returns the path to the start of the leaf that `bound` falls in, or `None` if the tree is empty. A bound between
+    /// two leaves resolves to the earlier leaf.
     fn locate_leaf(&self, bound: &impl Bound) -> Option<TreePath> {
         let begin = |leaf: LeafId| self.leaves.get(leaf).member(0);
         let is_behind = |branch: &Branch| bound.is_before(branch.firsts[0], || begin(branch.leaves[0]));
@@ -215,7 +218,8 @@ impl Tree {
     fn place_of(&self, spot: MemberLocation, member: &[u8]) -> Option<TreePath> {
         let holds = |place: &TreePath| self.branches[place.branch].leaves[place.slot] == spot.leaf;
         let place = self.locate_leaf(&ElementBound(self.score(spot), member))?;
-        // If the member is the first in its leaf, the search returns the previous leaf.
+        // If the member is the first in its leaf, its bound lies between two leaves and the search returns the earlier
+        // one. In that case, advance to the next leaf.
         let place = if holds(&place) { Some(place) } else { self.next_leaf(place).filter(holds) };
         place.map(|place| TreePath { offset: spot.offset, ..place })
     }

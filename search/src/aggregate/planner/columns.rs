@@ -115,8 +115,9 @@ impl<'a> ColumnResolver<'a> {
         self.add_from_key(ReplyColumn::Pairs, KeySource::All).map(drop)
     }
 
-    /// Adds a column that is read from the document. With `wants_original`, a SORTABLE field is read from the index
-    /// only if the index stores it unmodified.
+    /// Adds a column that is read from the document. A SORTABLE field can be read from the index, but the index
+    /// lowercases its copy unless the field is UNF. If `wants_original` is set, such a lowercased field is read from
+    /// the key instead.
     fn add_input(&mut self, identifier: &[u8], name: &[u8], wants_original: bool) -> Result<usize, Error> {
         let column = ReplyColumn::Named(name.to_vec());
         let key_type = self.definition.key_type();

@@ -51,8 +51,9 @@ pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Re
     };
     planner.begin(&request, syntax)?;
     let mut clauses = Vec::from_iter(&syntax.clauses);
-    // A LIMIT right before the first SORTBY applies after the sort. `Planner::sort` handles this only for unordered
-    // rows, so swap the two clauses if KNN or FT.HYBRID has already added a sort stage.
+    // A LIMIT written right before the first SORTBY must apply after the sort. `Planner::sort` normally achieves this
+    // by merging the two clauses, but only if no earlier stage has sorted the rows. KNN and FT.HYBRID add such a stage
+    // implicitly, so swap the clauses in that case.
     if let Some(at @ 1..) = clauses.iter().position(|clause| matches!(clause, Clause::Sort(..)))
         && matches!(clauses[at - 1], Clause::Limit { .. })
         && !planner.stages.is_empty()

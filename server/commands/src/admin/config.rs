@@ -80,8 +80,8 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         new.set(row, &words).map_err(|reason| failed(&name.to_ascii_lowercase(), &reason))?;
     }
     if new.text("requirepass") != old.text("requirepass") {
-        // Changing the password also clears `requirepass-extra`. Otherwise, ACL LOAD or a restart would make the extra
-        // password valid again.
+        // Changing `requirepass` revokes all other passwords of the default user, including the second password set by
+        // `requirepass-extra`. Clear that setting too, or ACL LOAD or a restart would make the password valid again.
         let extra = row_of("requirepass-extra").expect("in the table");
         new.set(extra, &[String::new()]).expect("a valid value");
     }

@@ -39,7 +39,8 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let port = parse_i64(port).and_then(|port| u16::try_from(port).ok());
     let port = port.ok_or(ReplyError::fixed("ERR Invalid master port"))?;
     let host = String::from_utf8_lossy(host).into_owned();
-    // An operator's REPLICAOF counts as consent to replace the local dataset with the new master's, regardless of its
+    // A replica can refuse a full sync from a master that appears to have lost data. An operator's REPLICAOF overrides
+    // this safeguard: it counts as consent to replace the local dataset with the new master's, regardless of its
     // contents. A Sentinel's REPLICAOF does not, because it only names the old master's successor.
     let is_sentinel = cx.session.is(SessionFlags::SENTINEL);
     let accept = || {
@@ -57,7 +58,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(exclusive) = &mut cx.exclusive {
         server.replication.follow(&mut **exclusive, Master::at(&host, port), is_sentinel);
     }
-    // If this command is part of a transaction, the remaining writes are still logged under the old replication ID,
+    // If this command is part of a transaction, the remaining writes are still propagated under the old replication ID,
     // because replication from the new master does not start until the transaction ends.
     accept();
     cx.reply.ok();
@@ -87,8 +88,8 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     check_can_sync(cx)?;
     if cx.server.replication.will_reach(cx.server.data.log(), replid, offset) {
-        // The requesting replica is ahead of this node, but this node will soon catch up. Ask the replica to retry,
-        // which is faster than a full resynchronization.
+        // This node is itself a replica, and has not reached the requested offset yet, but soon will. Ask the
+        // requesting replica to retry, which is faster than a full resynchronization.
         return Err(ReplyError::fixed(
             "NOMASTERLINK Can't PSYNC yet: this replica is behind the requested offset",
         ));
@@ -139,8 +140,8 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Refuses a full sync until the Sentinels have confirmed this master's role, because the sync would overwrite a
-/// replica that the Sentinels may be about to promote.
+/// Refuses a full sync while this master waits for the Sentinels to confirm its role, as it does after a restart. They
+/// may already be failing it over, and the sync would overwrite a replica that they are about to promote.
 fn check_role_is_known(cx: &Cx<'_>, replica: &str) -> HandlerResult {
     let Some(watched) = cx.server.replication.watched() else { return Ok(()) };
     watched.replica_asks(replica.to_owned());
@@ -276,8 +277,9 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     if cx.server.replication.failover().is_under_way() {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while failing over"));
     }
-    // A snapshot-only client that accepts stale data may sync while the master link is down, unless a full sync is
-    // about to replace this node's data.
+    // A replica normally refuses to serve a sync while its master link is down. The exception is a client that wants
+    // only a snapshot and accepts stale data (`rdb-only` and `capa stale-snapshot`), unless a full sync is about to
+    // replace this node's data.
     let may_be_stale = cx.server.replication.link_state() != replication::LinkState::Sync
         && cx.session.replica().is_some_and(|handshake| handshake.snapshot_only && handshake.accepts_stale);
     if cx.server.replication.is_link_down() && !may_be_stale {
@@ -411,8 +413,8 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     Ok(())
 }
 
-/// REPLCONF BACKUP-TIME: records the Unix time of a completed backup, in milliseconds. A value of 0 declares that
-/// backups are expected, without recording one.
+/// REPLCONF BACKUP-TIME: records the Unix time of a completed backup, in milliseconds, so that monitoring can detect
+/// overdue backups. A value of 0 declares that backups are expected, without recording one.
 fn backup_time(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     let unix_ms = parse_i64(value).filter(|ms| *ms >= 0).ok_or(ReplyError::NOT_INTEGER)?;
     // Cap the time at now, because a future time would silence the alert for overdue backups.
@@ -439,8 +441,9 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         b"eof" => handshake.eof = true,
         b"stale-snapshot" => handshake.accepts_stale = true,
         b"psync2" => handshake.psync2 = true,
-        // Redis replicas do not send their version, so infer it from this capability, which implies 8.0 or later. The
-        // master is not required to use the RDB channel.
+        // The replica's version determines which data formats it can read, but Redis replicas do not send it. Infer it
+        // from this capability, which implies 8.0 or later. The capability itself, receiving the RDB over a second
+        // connection, is only an offer that a master may ignore.
         b"rdb-channel-repl" => handshake.dialect = Some(Dialect::Redis88),
         _ if name == replication::KNOWS_STOP_MARK.as_bytes() => handshake.knows_stop_mark = true,
         _ if name == replication::READS_JSON_MARKS.as_bytes() => handshake.reads_json_marks = true,

@@ -25,8 +25,9 @@ fn text<'a>(args: &mut Args<'a>) -> Result<&'a [u8], ReplyError> {
 
 /// Whether the restore note can be written to the AOF and the replication stream.
 ///
-/// The note is logged inside an EVAL. If EVAL has been renamed, a different server version with the same
-/// `rename-command` could not replay that entry. In that case, `balas restore` stores the note in a key instead.
+/// The note is propagated inside an EVAL that ignores errors, so that servers without RESTORE-STATE can skip it. If
+/// EVAL has been renamed, such a server with the same `rename-command` could not replay that entry. In that case,
+/// `balas restore` stores the note in a key instead.
 fn can_log_note() -> bool {
     command_table::table().find(b"eval").is_some()
 }
@@ -161,8 +162,8 @@ fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     )
 }
 
-/// The RESTORE-STATE subcommands. All except HELP are flagged ADMIN: a claim lifts `maxmemory` and a note blocks
-/// backups, so permission to write keys is not enough.
+/// The RESTORE-STATE subcommands. All except HELP are flagged ADMIN: a claim lets the client exceed `maxmemory`, and a
+/// note blocks backups, so permission to write keys is not enough.
 const SUBCOMMANDS: &[CommandSpec] = &[
     row::server("get", 2, flags!(ADMIN | NOSCRIPT | CHANGES_NOTHING), get)
         .all_keys(key!(UPDATE))

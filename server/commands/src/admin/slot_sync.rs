@@ -8,9 +8,11 @@ use protocol::Slot;
 use protocol::number::parse_u64;
 use std::collections::BTreeSet;
 
-/// CLUSTER SYNCSLOTS. If the command comes from this node's master or the AOF, only the start and end of a slot import
-/// are recorded; the imported keys arrive separately, as ordinary commands. Other SYNCSLOTS messages are then ignored,
-/// because they concern only the source and target masters.
+/// CLUSTER SYNCSLOTS. Messages from other masters are passed on to `cluster::migrations`.
+///
+/// If the command comes from this node's master or the AOF, only the start and end of a slot import are recorded. The
+/// imported keys arrive separately, as ordinary commands, and the remaining messages concern only the source and target
+/// masters.
 pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !cx.session.must_obey() {
         return super::cluster::migrations::syncslots(cx, args);

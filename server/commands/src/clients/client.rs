@@ -158,7 +158,7 @@ fn stop_waiting_for_replicas(conn: &mut Conn, error: Option<&ReplyError>, post: 
     let client = conn.session().id();
     let Some(WaitCondition::Replicas { deadline_ms, .. }) = conn.wait() else { return false };
     if deadline_ms == Some(0) {
-        // A deadline of 0 means that the client has already been unblocked.
+        // An earlier CLIENT UNBLOCK has already ended this wait: `expire_wait` sets the deadline to 0.
         return false;
     }
     match error {

@@ -37,7 +37,8 @@ fn echo(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// SELECT. It is flagged `TWO_DATABASES` because, in a transaction, the commands after it access a different database.
+/// SELECT. In a transaction, the commands after it access a different database, so their slots cannot be locked in
+/// advance. SELECT's `TWO_DATABASES` flag makes such a transaction run with all other IO threads stopped instead.
 fn select(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = args.bytes()?;
     if cx.settings.is_redis_cluster() && crate::common::int(text)? != 0 {

@@ -11,8 +11,8 @@ use sentinel::{Event, Hello, Notice};
 use session::SubscriptionKind;
 use store::confirm_subscription;
 
-/// Subscribes the client. The confirmations are push messages, which do not fit into EXEC's array of replies. Even so,
-/// as in Redis, only SSUBSCRIBE is rejected inside a transaction.
+/// Subscribes the client, and sends one confirmation per channel or pattern. Inside a transaction, this can break the
+/// rule that EXEC's array has one reply per command. Even so, only SSUBSCRIBE is rejected there, to match Redis.
 fn subscribe_to(cx: &mut Cx<'_>, args: &mut Args<'_>, space: SubscriptionKind) -> HandlerResult {
     if cx.in_transaction && space == SubscriptionKind::Shard {
         return Err(ReplyError::fixed("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
@@ -81,11 +81,11 @@ fn publish(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
 }
 
-/// Handles PUBLISH sent by a Sentinel. A [`Notice`] is addressed to the server itself, and is not delivered to
-/// subscribers.
+/// Handles PUBLISH sent by a Sentinel. Besides hello messages, the hello channel can carry a [`Notice`]: a control
+/// message for this server, which is answered here and not delivered to subscribers.
 fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    /// How long INFO keeps reporting that a Sentinel's login is outdated. This spans the two seconds between a
-    /// Sentinel's messages.
+    /// How long INFO keeps warning that a Sentinel authenticated with credentials that are no longer valid. Each
+    /// message from that Sentinel renews the warning, so this must exceed the two seconds between messages.
     const REPORT_MS: i64 = 5000;
     if cx.session.has_outdated_login() {
         let until_ms = os::clock::steady_ms() + REPORT_MS;
@@ -147,19 +147,20 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
     Ok(())
 }
 
-/// Whether subscribers may already have received this message before the restart. Such a message comes from the master
-/// while this replica catches up, or from the AOF, whose format versions 1 to 4 include published messages.
+/// Whether this message may already have been delivered before the server last restarted, and so must be dropped. That
+/// applies to messages replayed from the AOF (format versions 1 to 4 include them), and to messages from the master
+/// while a restarted replica catches up.
 fn is_from_before_start(cx: &Cx<'_>) -> bool {
     cx.session.is(SessionFlags::AOF_REPLAY)
         || cx.session.is(SessionFlags::MASTER) && cx.server.replication.is_catching_up_after_start()
 }
 
-/// Whether to append a published message to the write log. A disconnected replica then still receives it after a
-/// partial resync.
+/// Whether to add a published message to the replication stream. A backlog is reason enough, even with no replica
+/// connected: a disconnected replica receives the message after a partial resync.
 fn goes_to_replicas(cx: &Cx<'_>) -> bool {
     if cx.session.is(SessionFlags::SENTINEL) {
-        // Sentinel messages bypass a write pause, but the log must not grow while writes are paused. Leaving the
-        // messages out is safe, because Sentinels repeat them.
+        // A Sentinel may publish while writes are paused, but the replication offset must not advance during the pause.
+        // Do not replicate its messages then. This is safe because Sentinels repeat them.
         return cx.server.replication.has_replicas() && !cx.batch.writes_paused;
     }
     cx.server.data.log().has_backlog()

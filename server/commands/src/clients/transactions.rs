@@ -49,7 +49,8 @@ fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     done
 }
 
-/// Runs the queued commands with the slots of all their keys locked, and logs their writes as a single transaction.
+/// Runs the queued commands with the slots of all their keys locked, and propagates their writes to the AOF and
+/// replicas as a single transaction.
 fn run(cx: &mut Cx<'_>, multi: &mut MultiState) -> HandlerResult {
     if multi.aborted() {
         cx.server.data.unwatch(cx.session);
@@ -67,8 +68,9 @@ fn run(cx: &mut Cx<'_>, multi: &mut MultiState) -> HandlerResult {
         }
         if clock::has_waited() {
             if !cx.batch.writes_paused && cx.server.data.are_writes_paused() {
-                // Writes were paused while waiting for the slot locks, for example because this master's write lease
-                // expired. Retry EXEC, so that it goes through the pre-execution checks again.
+                // Writes were paused while EXEC waited for the slot locks, for example because this master's lease (its
+                // time-limited permission to accept writes) expired. This error makes the executor retry EXEC from the
+                // pre-execution checks, which enforce the pause.
                 return Err(ReplyError::NEEDS_EXCLUSIVE);
             }
             cx.read_clock();
@@ -81,9 +83,10 @@ fn run(cx: &mut Cx<'_>, multi: &mut MultiState) -> HandlerResult {
         return Ok(());
     }
     cx.in_transaction = true;
-    // A session can have only one pending request to its connection, and sending large strings without copying takes up
-    // that request. Commands like AUTH and writes that wait for search indexes also need a request, so a transaction
-    // that contains either kind copies its strings.
+    // To send large strings without copying them, a command leaves a `ConnRequest` in the session, which the IO thread
+    // handles after EXEC returns. The session has room for only one request. Commands like AUTH, and writes that wait
+    // for search indexes, may need to leave their own, so a transaction that contains either kind copies its strings
+    // into the reply.
     let may_await_indexes = multi.flags().contains(Flags::WRITE) && cx.server.data.indexes().is_any();
     cx.transaction_takes_strings =
         !may_await_indexes && !multi.flags().intersects(Flags::NOSCRIPT | Flags::ADMIN);
@@ -132,7 +135,8 @@ fn run(cx: &mut Cx<'_>, multi: &mut MultiState) -> HandlerResult {
     cx.keys.focus(None);
     cx.keys.effects().share_large_arguments(None);
     cx.command = outer;
-    // The queued commands have been logged, so EXEC is not.
+    // Each queued command has already recorded its own writes for the AOF and replicas, so do not propagate this EXEC
+    // call as another write.
     cx.keys.effects().keep_out_of_log();
     cx.in_transaction = false;
     Ok(())

@@ -73,8 +73,8 @@ pub(crate) enum ExpiryOption<'a> {
 }
 
 impl<'a> ExpiryOption<'a> {
-    /// Reads the option that begins with `word`. `opposite` is KEEPTTL or PERSIST. An option can be repeated, but any other
-    /// word is a syntax error.
+    /// Reads the option that begins with `word`. `opposite` is whichever of KEEPTTL and PERSIST the command accepts.
+    /// Repeating an option is allowed, but an unknown option or a mix of different options is a syntax error.
     pub(crate) fn read(
         &mut self,
         word: &[u8],
@@ -84,8 +84,8 @@ impl<'a> ExpiryOption<'a> {
     ) -> HandlerResult {
         *self = match (ExpiryUnit::of(word), *self) {
             (Some(unit), ExpiryOption::Missing) => ExpiryOption::Time(unit, args.bytes()?),
-            // Accept mixed units from the master or the AOF: if a client repeats the option, Redis rewrites only the
-            // last occurrence as PXAT.
+            // Accept mixed units from the master or the AOF. If a client sends `EX 10 EX 20`, Redis converts only the
+            // last option to an absolute time, and propagates `EX 10 PXAT <time>`.
             (Some(unit), ExpiryOption::Time(earlier, _)) if unit == earlier || cx.session.must_obey() => {
                 ExpiryOption::Time(unit, args.bytes()?)
             }
@@ -182,7 +182,8 @@ pub(crate) fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
     at_ms <= cx.now_ms && !cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.import_mode
 }
 
-/// Deletes a key whose new expiry [`is_past`], if it exists, and logs the deletion instead of the command.
+/// Deletes a key, if it exists, because its new expiry is in the past. Propagates the deletion to the AOF and replicas
+/// instead of the running command.
 pub(crate) fn expire_now(cx: &mut Cx<'_>, key: &[u8]) {
     let Some(entry) = cx.keys.remove(key) else { return };
     drop_entry(entry);

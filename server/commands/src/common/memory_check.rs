@@ -35,9 +35,12 @@ impl<'a> MemoryCheck<'a> {
         Ok(())
     }
 
-    /// Returns whether to make real copies, totaling `bytes`, of a value that could be shared. Sharing does not survive
-    /// a restart, so the copies must count toward `maxmemory` now. If they do not fit, a client gets an error, while a
-    /// command from the master or the AOF shares the value.
+    /// Chooses how to duplicate a value: returns true for deep copies, totaling `bytes`, or false for copy-on-write
+    /// references to one allocation.
+    ///
+    /// Deep copies are preferred. After a restart, each reference would be loaded as a separate value, so that memory
+    /// must count toward `maxmemory` now. If the copies do not fit, a client gets an error. A command from the master
+    /// or the AOF must not fail, so it falls back to references.
     pub(crate) fn for_copies(self, bytes: u64) -> Result<bool, ReplyError> {
         match self.check_for_client(bytes) {
             Err(_) if self.must_obey => Ok(false),
@@ -54,8 +57,9 @@ impl<'a> MemoryCheck<'a> {
         let exceeds_maxmemory = match MemoryLimitAction::of(data, &settings) {
             MemoryLimitAction::Exempt if !self.must_obey => false,
             MemoryLimitAction::Refuse => data.lacks_room_for(bytes),
-            // Later commands will evict keys to make room. There is no eviction within a transaction or script, so
-            // total usage is also capped, at twice `maxmemory`.
+            // Later commands will evict keys to make room, so the value only has to fit in `maxmemory` by itself. But
+            // nothing is evicted within a transaction or script, which could create many such values, so also cap total
+            // usage at twice `maxmemory`.
             _ => store::exceeds(bytes.max(bytes.midpoint(data.counted_bytes())), settings.maxmemory_bytes),
         };
         if exceeds_maxmemory {

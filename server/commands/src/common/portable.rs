@@ -1,4 +1,5 @@
-//! Rewrites a command for the write log if some Redis or Valkey replicas would reject it in its original form.
+//! Rewrites a command before it is propagated to the AOF and replicas, if some Redis or Valkey versions would reject
+//! its original form.
 
 use super::prelude::*;
 use keyspace::types::number::{append_double, parse_double_bound};
@@ -17,7 +18,8 @@ fn unusual_number(text: &[u8]) -> Option<f64> {
     is_unusual.then(|| parse_double_bound(number))?
 }
 
-/// Runs `write`. If it changes data, the arguments selected by `is_number` are logged in plain decimal form.
+/// Runs `write`. If it changes data, propagates the command with unusually formatted numbers, such as hexadecimal ones,
+/// rewritten in plain decimal. `is_number` selects the numeric arguments by index.
 #[inline]
 pub(crate) fn with_decimal_numbers(
     cx: &mut Cx<'_>,
@@ -46,7 +48,8 @@ pub(crate) fn with_decimal_numbers(
     Ok(())
 }
 
-/// Logs the replacement of `key` as a DEL followed by commands that rebuild its new value.
+/// Propagates the new value of `key` instead of the running command, as a DEL followed by commands that rebuild the
+/// value.
 pub(crate) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
     const LIMITS: Limits = Limits { bulk_max: u32::MAX as i64, unauthenticated: false };
     if !cx.keys.is_logged() {

@@ -27,7 +27,7 @@ pub(crate) trait TypeCommands: TypedValue {
         None
     }
 
-    /// Logs extra commands after a RESTORE, to recreate state that Redis and Valkey cannot read from the logged
-    /// payload.
+    /// Propagates extra commands to the AOF and replicas after a RESTORE, to recreate state that Redis and Valkey
+    /// cannot read from the propagated payload.
     fn log_restored(_: &mut Cx<'_>, _key: &[u8]) {}
 }

@@ -134,8 +134,9 @@ pub(super) fn admit(
     if batch.writes_paused
         && let Some(outcome) = pause(batch, session, &found)
     {
-        // Never reject the master's commands: the write pause ends slightly after REPLICAOF, so commands from the new
-        // master can arrive while it is still in effect.
+        // After a restart, a node monitored by Sentinels may pause writes until it is safe to serve them. If that wait
+        // takes too long, reject writes instead of postponing them. Never reject the master's commands: the pause ends
+        // slightly after REPLICAOF, so commands from the new master can arrive while it is still in effect.
         let can_fail = !session.is(SessionFlags::MASTER) && can_grow_log(session, &found);
         return Break(match server.data.holds().overdue().filter(|_| can_fail) {
             Some(wait) => executor.refuse(session, Some(command), &held_too_long(wait), out),
@@ -144,8 +145,8 @@ pub(super) fn admit(
     }
     if command.spec.flags.intersects(Flags::RUNS_SCRIPT | Flags::RUNS_QUEUE | Flags::EXCLUSIVE) {
         if session.thread() != 0 && calls_library_with_state(&server.scripts, session, command, argv) {
-            // Libraries that keep state run only on the first IO thread, and the client cannot move there while a slow
-            // script is running.
+            // Each IO thread has its own Lua interpreter, so a function library that keeps state between calls runs
+            // only on the first thread. The client must move there, which is impossible while a slow script is running.
             return Break(match server.data.busy().is_any() {
                 true => executor.refuse(session, Some(command), &server.data.busy().refusal(), out),
                 false => Outcome::NeedsFirstThread,
@@ -168,9 +169,12 @@ pub(super) fn admit(
     Continue(found)
 }
 
-/// Whether a command that has passed its checks should still wait for pending compression to free memory. Otherwise, a
-/// script's writes would fail with OOM, and a backup restore would use up the amount by which it may exceed
-/// `maxmemory`.
+/// Whether a command that has passed its checks should still wait for pending value compression to free memory. There
+/// are two cases:
+///
+/// - A script may start while memory is full, but its writes would then fail with OOM.
+/// - A client that is restoring a backup may exceed `maxmemory` by a limited margin, which it would use up by writing
+///   faster than values are compressed.
 #[inline]
 fn needs_room(session: &Session, found: &ResolvedCommand, is_out_of_memory: bool) -> bool {
     is_out_of_memory && found.flags.contains(Flags::RUNS_SCRIPT) && !found.flags.contains(Flags::READONLY)
@@ -279,7 +283,8 @@ fn is_stalled(batch: &Batch, session: &Session, found: &ResolvedCommand) -> bool
         && !is_for_operators
 }
 
-/// Whether a load balancer may have sent this write to a former master that cannot redirect the client.
+/// Whether this write may have reached a replica only because a load balancer still considers it the master, and the
+/// client cannot be redirected. Such a write is stalled rather than rejected with READONLY.
 #[inline]
 fn is_misdirected(server: &Server, batch: &Batch, session: &Session, found: &ResolvedCommand) -> bool {
     !session.must_obey()
@@ -315,10 +320,10 @@ fn held_too_long(wait: RestartWaitReason) -> ReplyError {
     ))
 }
 
-/// Whether a command can append to the write log.
+/// Whether a command can append to the write log, which feeds the AOF and replicas.
 fn can_grow_log(session: &Session, found: &ResolvedCommand) -> bool {
     const LOGGED: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
-    // Sentinel messages are not logged during a pause, so they need not wait.
+    // A Sentinel's PUBLISH is not replicated during a write pause, so it need not wait for the pause to end.
     if session.is(SessionFlags::SENTINEL) && found.flags.contains(Flags::SENTINEL) {
         return false;
     }
@@ -341,7 +346,8 @@ fn calls_library_with_state(scripts: &ScriptingState, session: &Session, command
     };
     match queue::run_by(session, command) {
         Some(multi) if multi.flags().contains(Flags::RUNS_FUNCTION) => {
-            // Assume so if a queued command needs exclusive access: it could load such a library before the call.
+            // A queued `EXCLUSIVE` command, such as FUNCTION LOAD, could add a stateful library before the function is
+            // called, so conservatively return true if there is one.
             multi.flags().contains(Flags::EXCLUSIVE)
                 || multi.queue().iter().any(|queued| calls(queued.command, queued.argv))
         }

@@ -41,8 +41,8 @@ bitflags::bitflags! {
 pub struct Batch {
     /// The time of the latest command, on the clock used for key expiry.
     pub now_ms: i64,
-    /// The same moment on the wall clock. Data, such as key expiry, uses `now_ms` instead, which follows the
-    /// [`data_clock`].
+    /// The same moment on the wall clock. Times stored in the dataset, such as key expiry, use `now_ms` instead. That
+    /// comes from the [`data_clock`], which can be offset from the wall clock.
     pub real_ms: i64,
     pub settings: Arc<Settings>,
     /// The cluster's slot routing table, or `None` outside cluster mode.
@@ -50,13 +50,14 @@ pub struct Batch {
     pub role_is_replica: bool,
     pub loading: LoadingMode,
     pub conditions: ServerConditions,
-    /// The write log is active.
+    /// Writes are appended to the write log, which feeds the AOF and replicas.
     pub logged: bool,
     /// Writes must wait, for example during a failover or CLIENT PAUSE WRITE.
     pub writes_paused: bool,
     /// Which commands must wait.
     pub(super) paused: PauseScope,
-    /// Set if this node is a master with synchronous replication. See [`CommitTracker::term`](store::CommitTracker::term).
+    /// The current term, if this node is a master with synchronous replication. A term is one uninterrupted period as
+    /// master.
     pub commit_term: Option<u32>,
     /// Whether the node is serving normally, or has stalled and makes commands wait.
     pub service: ServiceLevel,
@@ -167,8 +168,8 @@ impl Batch {
         self.conditions.intersects(conditions)
     }
 
-    /// Refreshes which commands must wait. Besides explicit pauses, this covers an expired write lease and a stalled
-    /// node.
+    /// Refreshes which commands must wait. Besides explicit pauses, commands wait when the node has stalled, or when
+    /// this master's lease (its time-limited permission to accept writes) has expired.
     pub fn update_pauses(&mut self, server: &Server) {
         self.paused = server.data.paused();
         self.writes_paused = self.paused >= PauseScope::Writes;

@@ -20,7 +20,8 @@ pub(crate) fn call(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
     call_in_run(cx, command, argv);
 }
 
-/// Like [`call`], but the caller must already have prepared the timer for this command.
+/// Runs the handler of a command and updates the statistics. Unlike with [`call`], the caller must already have called
+/// `CommandTimer::before` for this command.
 pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
     // Save the start time, because nested commands overwrite the timer's copy.
     let began = command.spec.flags.intersects(CALLS_OTHERS).then(|| cx.timer.mark());
@@ -28,8 +29,9 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     let start = cx.reply.out.len();
     let skipped = if command.is_subcommand() { 2 } else { 1 };
     let is_monitored = cx.server.monitors.is_any();
-    // MONITOR shows a script before the commands that it calls, and must show it only once. Take exclusive access up
-    // front, because the handler could otherwise request it and be called again.
+    // MONITOR must show a script before the commands that it calls, so the line is sent before the handler runs. If the
+    // handler then asked to be retried with exclusive access, the script would be shown twice. Prevent that by
+    // requesting exclusive access first.
     if is_monitored && command.has(Flags::RUNS_SCRIPT) {
         if cx.exclusive.is_none() && !cx.in_transaction && !cx.session.is(SessionFlags::AOF_REPLAY) {
             cx.wait = Some(WaitCondition::Exclusive);

@@ -132,8 +132,9 @@ checks! {
 
 const ALL_BUT_ROUTING: CheckTrigger = ACCESS.or(BEFORE_ROUTING).or(AFTER_ROUTING);
 
-/// Whether any check can fail, which is false for most commands. A client that claims to be a Sentinel is always
-/// checked, because its commands may disprove the claim.
+/// Whether any check can fail, which is false for most commands. Always true for a client whose name identifies it as a
+/// Sentinel: the code that runs the checks also revokes that status if the client accesses keys, which no Sentinel
+/// does.
 #[inline]
 pub(crate) fn can_fail(batch: &Batch, session: &Session, command: &Command) -> bool {
     const { ALL_BUT_ROUTING.or(ROUTING).or(session_differs_in(SessionFlags::SENTINEL)) }

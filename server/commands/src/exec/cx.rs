@@ -40,8 +40,9 @@ pub(crate) struct Cx<'a> {
     pub wait: Option<WaitCondition>,
     /// The command runs inside EXEC or a script, so it must not block.
     pub in_transaction: bool,
-    /// The running transaction may send strings without copying them, because none of its commands conflicts with
-    /// `ConnRequest::SendStrings`.
+    /// The running transaction may send strings without copying them. That uses `ConnRequest::SendStrings`, and a
+    /// session can have only one pending `ConnRequest`, so this is set only if no queued command may need a different
+    /// one.
     pub transaction_takes_strings: bool,
     /// The command was blocked and is being retried because one of its keys may be ready.
     pub is_retry: bool,
@@ -91,8 +92,8 @@ impl<'a> Cx<'a> {
         }
     }
 
-    /// Returns the command's time on the wall clock. Data, such as key expiry, uses `now_ms` instead, which follows the
-    /// [`data_clock`].
+    /// Returns the command's time on the wall clock. Times stored in the dataset, such as key expiry, use `now_ms`
+    /// instead. That comes from the [`data_clock`], which can be offset from the wall clock.
     pub(crate) fn real_ms(&self) -> i64 {
         self.now_ms - data_clock::offset_ms()
     }
@@ -134,8 +135,11 @@ impl<'a> Cx<'a> {
         !self.in_transaction && self.takes_compressed_strings()
     }
 
-    /// Like [`Cx::can_send_directly`], but for compressed strings. These can be sent directly even from a transaction,
-    /// because sharing a compressed string with a reply never forces a later write to copy the string.
+    /// Whether the connection can send compressed strings directly, without copying them into the reply.
+    ///
+    /// Unlike [`Cx::can_send_directly`], this can be true in a transaction. A reply that references an uncompressed
+    /// string would force a later write in the transaction to copy that string. Referencing a compressed string causes
+    /// no extra copy.
     pub(crate) fn takes_compressed_strings(&self) -> bool {
         const OTHERS: SessionFlags = SessionFlags::MASTER
             .union(SessionFlags::REPLICA)

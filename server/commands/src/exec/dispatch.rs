@@ -1,5 +1,7 @@
-//! Runs a command that has passed its checks: locks its slots, calls its handler, and publishes its effects (write log
-//! entries, messages and invalidations).
+//! Runs a command that has passed its checks: locks its slots, calls its handler, and publishes its effects. These are
+//! Pub/Sub messages, invalidations, and entries in the *write log*, which feeds the AOF and replicas.
+//!
+//! Some commands need *exclusive access*, during which no other IO thread runs commands.
 
 use super::admission::{ResolvedCommand, admit, pause, trim_tracked};
 use super::batch::may_write;
@@ -216,7 +218,8 @@ impl Executor {
     #[inline(always)]
     fn assert_admitted(&self, batch: &Batch, session: &Session, command: &Command, is_exclusive: bool) {
         debug_assert!(is_exclusive || !command.has(Flags::EXCLUSIVE), "{} lacks access", command.full_name);
-        // AOF replay is exempt: it does not hold an IO thread's lock, so the role can change during its batch.
+        // A role change needs exclusive access, which waits for each IO thread to finish its batch. It does not wait
+        // for AOF replay, which holds no IO thread's lock, so the role can change during a replay batch.
         debug_assert!(
             session.is(SessionFlags::AOF_REPLAY) || batch.role_is_replica == self.server.data.is_replica(),
             "the role has changed during a batch"
@@ -254,7 +257,8 @@ impl Executor {
         } else {
             (true, batch.reply_limit)
         };
-        // Do not log on a replica, whose write log must contain only the master's stream.
+        // A replica does not propagate the commands that it runs: its write log must be an exact copy of the master's
+        // stream.
         let logged = batch.logged && is_own && !batch.role_is_replica;
         self.effects.begin(logged);
         let is_exclusive = exclusive.is_some();
@@ -414,7 +418,8 @@ fn serve_ready(cx: Cx<'_>) {
 fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
     let end = cx.keys.append_to_log();
     if let Some(end) = end {
-        // Exclusive access is exempt, because such a transaction can promote this replica and then write.
+        // The batch's cached role can be outdated under exclusive access: a transaction can run REPLICAOF NO ONE and
+        // then write.
         debug_assert!(
             !cx.batch.role_is_replica || cx.exclusive.is_some(),
             "a replica has logged a command of its own"
@@ -433,8 +438,8 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
         server.data.tracking().tell(&server.mailboxes, effects.invalidations(), cx.session, pushes);
     }
     if cx.keys.changes() > 0 {
-        // Record that the AOF is missing this replica's local write. Skip read-only replicas, whose only local change
-        // is PFCOUNT's cached count.
+        // A client's write on a writable replica bypasses the write log, so record that the AOF is missing it. Skip
+        // read-only replicas, where clients can change only PFCOUNT's cached count.
         if cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.replica_read_only {
             server.disk.aof().note_unlogged_write();
         }

@@ -1,18 +1,20 @@
 //! Handles index commands that the Redis and Valkey search modules write to the AOF and the replication stream.
 //!
 //! **Invariant:** these commands never abort startup or break a replication link. Each is applied, or skipped with a
-//! warning. Skipping is safe because an index can be rebuilt from the keys, and the modules log any key deletions as
-//! separate commands.
+//! warning. Skipping is safe because an index can be rebuilt from the keys, and the modules propagate any key deletions
+//! as separate commands.
 
 use os::log;
 use protocol::{Argv, ReplyError};
 use session::Session;
 
-/// Commands that must not be skipped, without their `FT.` prefix. They write keys, or are logged only by Balas.
+/// Commands that must not be skipped, without their `FT.` prefix. They either write keys or are Balas' own internal
+/// commands.
 const ESSENTIAL: [&str; 9] =
     ["add", "addhash", "safeadd", "safeaddhash", "del", "sugadd", "sugdel", "_merge", "_purge"];
 
-/// Whether a logged command affects only indexes. Redis logs these commands with a leading underscore.
+/// Whether a command from the AOF or the master affects only indexes. Ignores the leading underscore that Redis adds
+/// when it propagates these commands.
 pub(super) fn is_index_command(name: &[u8]) -> bool {
     let name = name.strip_prefix(b"_").unwrap_or(name);
     name.split_at_checked(3).is_some_and(|(prefix, rest)| {

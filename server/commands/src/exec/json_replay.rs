@@ -1,5 +1,5 @@
-//! Determines [which server logged](persistence::json_writers) each JSON write in the AOF, so that it is replayed with
-//! that server's semantics.
+//! Determines [which server wrote](persistence::json_writers) each JSON command to the AOF. The same command can have
+//! different results on Redis and Valkey, so it must be replayed with the semantics of the server that first ran it.
 //!
 //! That server is called the *writer*. An annotation in the AOF can identify the writer of the commands before it. The
 //! *tail* is the final part of the AOF, which no such annotation covers. If the tail's writer is uncertain, the loader
@@ -51,8 +51,8 @@ struct AttemptFindings {
 }
 
 impl JsonReplay {
-    /// Reads the base file's metadata. If necessary, also makes this server tag the JSON writes that it logs with their
-    /// semantics.
+    /// Reads the base file's metadata to infer which server created the AOF. If a later load could mistake this
+    /// server's JSON writes for that server's, also arranges for new writes to be tagged with their semantics.
     pub(super) fn new(server: &Server, storage: &impl Storage, files: &[PlannedFile]) -> JsonReplay {
         let settings = server.settings();
         let paths: Vec<_> = files.iter().map(|file| aof_names(&settings).path(&file.name)).collect();

@@ -1,7 +1,7 @@
 //! Command execution.
 //!
 //! ```text
-//!  Executor::execute ─▶ admission ─┬─▶ dispatch: lock ─▶ call ─▶ handler ─▶ write log ─▶ serve ─▶ ending
+//!  Executor::execute ─▶ admission ─┬─▶ dispatch: lock ─▶ call ─▶ handler ─▶ write log ─▶ serve
 //!               checks, route, ◀──╯├─▶ queue, inside MULTI
 //!          permissions, writes     ╰─▶ refusal
 //! ```

@@ -29,7 +29,8 @@ pub fn check_password(
     (name, password): (&[u8], &PasswordHash),
     context: Context,
 ) -> Result<Arc<User>, WrongPassword> {
-    // Unix socket clients have no address and are not delayed: file permissions already limit who can guess passwords.
+    // Failed logins are delayed per IP address, to slow down password guessing. Unix socket clients have no address and
+    // are not delayed: file permissions already limit who can connect.
     let address = session.peer().parse::<SocketAddr>().ok().map(|peer| peer.ip());
     let user = server.acl.authenticate(name, password);
     server.audit.login(&server.acl, session, argv, name, user.is_some());
@@ -66,7 +67,8 @@ pub(crate) fn check_permission(
     check_and_log(server, session, command, argv, context)
 }
 
-/// Like [`check_permission`], but does not rely on the session's `RESTRICTED` flag, which may be outdated.
+/// Checks a command against the user's current ACL rules. Unlike [`check_permission`], ignores the session's cached
+/// `RESTRICTED` flag, which can be stale, for example if the rules changed while the client was blocked.
 pub fn check_permission_now(
     server: &Server,
     session: &Session,

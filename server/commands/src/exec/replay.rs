@@ -44,8 +44,10 @@ impl<'a, S: Storage> Loader<'a, S> {
         Loader { server, sole, storage, names: aof_names(&settings), settings, json: RefCell::default() }
     }
 
-    /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and starts a new AOF from it. If
-    /// a power failure truncated the files, they end at most one batch after the returned replication position.
+    /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and starts a new AOF from it.
+    ///
+    /// The returned replication position comes from the AOF's last seal. If a power failure truncated the AOF, up to
+    /// one batch of writes may follow that seal, so the loaded data can be slightly ahead of the position.
     pub fn open_aof(&self) -> Result<StartupFiles, LoadError> {
         let found = plan(&self.storage, &self.names)?;
         self.json.replace(JsonReplay::new(self.server, &self.storage, &found.files));
@@ -73,8 +75,8 @@ impl<'a, S: Storage> Loader<'a, S> {
             }
         };
         self.json.borrow().warning().inspect(|warning| log::warning(warning));
-        // An AOF base in command format does not reveal which Redis or Valkey RDB format is in use, so detect that from
-        // the RDB file.
+        // Redis and Valkey have different RDB formats (dialects), and the server infers which one to use from its
+        // existing files. An AOF base in command format gives no hint, so inspect the RDB file too.
         self.server.disk.note_dialect_of(Path::new(&self.settings.dbfilename));
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
         let last_seal = seal.as_ref().filter(|_| is_in_last_file);
@@ -403,8 +405,8 @@ impl<'a, S: Storage> Loader<'a, S> {
         let (replid, offset) = loaded.replication.point().filter(|(id, _)| id.len() == 40)?;
         let position = Position { replid, offset, stream_db: loaded.replication.stream_db };
         self.server.data.resume_history(self.server.gate.enter_exclusive().proof(), &position, true);
-        // Loading skipped the expired keys, but replicas that resume from this offset still have them, so log their
-        // deletion.
+        // Loading skipped the expired keys, but replicas that resume from this offset still have them, so propagate a
+        // DEL for each.
         self.server.data.log_own(self.sole, loaded.expired.iter().map(|(db, key)| (*db, [&b"DEL"[..], key])));
         Some(position)
     }
@@ -427,8 +429,8 @@ impl<'a, S: Storage> Loader<'a, S> {
     }
 }
 
-/// Whether a command can change files or contact other processes. Servers never log such commands, but an edited AOF
-/// could contain them.
+/// Whether a command can change files or contact other processes, and so must not be replayed by `check-config`.
+/// Servers never write such commands to the AOF, but an edited file could contain them.
 fn has_external_effects(command: &Command) -> bool {
     let is_admin =
         command.has(Flags::ADMIN) && !command.spec.flags.intersects(Flags::CHANGES_NOTHING | Flags::WRITE);

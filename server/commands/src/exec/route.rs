@@ -103,7 +103,8 @@ fn decide(
     let reads_here =
         (c.session.is(SessionFlags::READONLY) || names_shard_channels(c)) && !c.does(Flags::WRITE);
     let is_served = routing.is_mine(slot) || reads_here && routing.is_in_my_shard(slot);
-    // Migration also affects reads on a replica, which may know its master's migrating and importing slots.
+    // A replica may know which slots its master is migrating or importing. If so, apply the same ASK and TRYAGAIN rules
+    // to the reads that it serves.
     let migrating_to = routing.migrating_to(slot).filter(|_| is_served);
     let is_importing = migrating_to.is_none()
         && routing.importing_from(slot).is_some()

@@ -1,4 +1,5 @@
-//! Runs the commands of blocked clients whose keys have become ready. See [`store`].
+//! Runs the commands of blocked clients (*waiters*) whose keys have become ready. The thread that made a key ready runs
+//! them, and posts each reply to the client's own thread. The wait queues are kept in [`store`].
 
 use super::call;
 use super::checks::{self, CheckContext};
@@ -24,7 +25,8 @@ pub(super) struct ServeContext<'a> {
 
 /// Retries the commands of clients blocked on ready keys, including keys that those commands make ready in turn.
 ///
-/// Requires: the effects of the previous command are in the log, and its slots are still locked.
+/// Requires: the command that made the keys ready has been propagated to the AOF and replicas, and its slots are still
+/// locked.
 pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let ServeContext { server, batch, stats, mut timer } = tools;
     let mut runs = WaiterRetries::default();
@@ -168,9 +170,11 @@ fn next(
     }
 }
 
-/// A blocked command that is being retried, with everything that its [`Cx`] borrows. Slot guards move from one `Cx` to
-/// the next, so these values must live until all waiters are served. They form a linked list, which can grow while its
-/// elements are borrowed.
+/// A blocked command that is being retried, with everything that its [`Cx`] borrows.
+///
+/// One `Keys` value holds the slot locks and moves from each `Cx` to the next, which gives them all the same lifetime.
+/// The borrowed values must therefore live until all waiters are served. They are kept in a linked list because, unlike
+/// a `Vec`, it can grow while its elements are borrowed.
 struct WaiterRetry {
     waiter: Arc<Waiter>,
     session: Session,

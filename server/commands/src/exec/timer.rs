@@ -41,7 +41,7 @@ pub(crate) struct CommandTimer {
     owners: [SlotAttribution; RUN_CALLS as usize],
     /// Time from runs that ended before their slot was known. It is attributed to the latest command.
     unassigned_nanos: u64,
-    /// How long after `mark` the batch's cached time remains valid.
+    /// How long after `mark` the cached wall-clock time that commands use (`Batch::real_ms`) remains valid.
     valid_nanos: u64,
 }
 
@@ -61,7 +61,7 @@ impl CommandTimer {
         self.mark
     }
 
-    /// Marks the batch's cached time as valid for `nanos`. The first run to end after that [requests a clock
+    /// Marks the cached wall-clock time as valid for `nanos`. The first run to end after that [requests a clock
     /// refresh](clock::note_wait).
     #[inline]
     pub(super) fn expire_time_in(&mut self, nanos: u64) {
@@ -115,7 +115,7 @@ impl CommandTimer {
         self.set_owner(SlotAttribution::Slot(slot));
     }
 
-    /// Like [`CommandTimer::assign`], but for a command without a slot.
+    /// Records that the latest command has no slot, so that its time is left out of the slot statistics.
     pub(super) fn assign_to_no_slot(&mut self) {
         self.unassigned_nanos = 0;
         // A refused or queued command adds no call to the run, so it must not overwrite the previous call's

@@ -50,8 +50,8 @@ impl Executor {
         outcome: &Outcome,
     ) {
         match (outcome, invocation.slot, session.last_command()) {
-            // Slot statistics must be enabled here, because this function is only called for small commands when they
-            // are.
+            // Fast path for a single-key command that is too small for COMMANDLOG. There is no need to check that slot
+            // statistics are enabled: if they were not, `recorded_from_bytes` would exclude such a command.
             (Outcome::Done, Some(slot), Some(command))
                 if command.one_key_first && sizes.total() < batch.settings.large_command_bytes =>
             {
@@ -61,7 +61,8 @@ impl Executor {
         }
     }
 
-    /// Like [`Executor::record`], but without its preconditions or fast path.
+    /// Records any command that has just been executed. Unlike [`Executor::record`], also handles the master link and
+    /// sessions with a pending `ConnRequest`.
     #[inline(never)]
     pub fn record_any(
         &mut self,

@@ -7,8 +7,8 @@ use protocol::ArgVec;
 use session::{BlockedOn, WaitCondition, Waiter};
 use std::sync::Arc;
 
-/// Blocks the client until one of `keys` is ready, at which point `argv` is run. On a retry, the client stays blocked
-/// and keeps its place in the queue.
+/// Blocks the client until one of `keys` is ready, at which point `argv` is run. If that retry calls this function
+/// again, the client stays blocked and keeps its place among the clients waiting for each key.
 pub(crate) fn wait(
     cx: &mut Cx<'_>,
     awaits: BlockedOn,
@@ -40,8 +40,9 @@ pub(crate) fn wait(
     cx.session.block(waiter);
 }
 
-/// Whether a blocking command must queue behind other clients even though `key` has an element. This happens when the
-/// thread that is serving those clients briefly unlocks the slot.
+/// Whether a blocking command must block even though `key` has an element, because other clients were waiting first. A
+/// write normally serves the blocked clients before it unlocks the slot. But it may have to unlock briefly to acquire
+/// other slots, and a new command must not take the element during that gap.
 pub(crate) fn must_queue(cx: &mut Cx<'_>, awaits: BlockedOn, key: &[u8]) -> bool {
     if cx.is_retry || !cx.may_wait() {
         return false;

@@ -158,7 +158,9 @@ struct TargetState {
     /// The dialect that the target is assumed to read: the first entry of [`CANDIDATE_DIALECTS`] that it has not
     /// rejected.
     dialect: Dialect,
-    /// The dialect according to the target's INFO. It is queried only if a wrong guess could crash the target.
+    /// The dialect according to the target's INFO. It is queried only when sending a value whose listpack encoding
+    /// differs between server versions. The wrong encoding could crash the target instead of being rejected, so trial
+    /// and error is unsafe.
     reported: Option<Dialect>,
 }
 
@@ -387,8 +389,8 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = format!("{host}:{port} from {source}");
     if let Some(target) = CACHE.take(&name) {
         match transfer(cx, &migration, target, &name) {
-            // The target may have closed the idle connection, so retry on a new one. After a timeout, a retry would
-            // block clients twice as long, and the target might execute both attempts.
+            // The target may have closed the idle connection, so retry on a new one. Do not retry after a timeout: that
+            // would block clients twice as long, and the target might execute both attempts.
             Err(error) if error.kind != io::ErrorKind::TimedOut => {}
             outcome => return outcome?,
         }

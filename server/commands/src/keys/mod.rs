@@ -47,7 +47,7 @@ fn exists(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn touch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    // TOUCH counts as an access even after CLIENT NO-TOUCH.
+    // TOUCH updates the keys' LRU/LFU data even after CLIENT NO-TOUCH.
     let rules = cx.keys.replace_rules(store::LookupRules { touches: true, ..*cx.keys.rules() });
     let found = args.rest().filter(|key| cx.keys.get(key).is_some()).count();
     cx.keys.replace_rules(rules);
@@ -113,7 +113,8 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     }
     if replaces {
-        // Log UNLINK and a plain MOVE, because Redis replicas and Valkey replicas before 9.2 do not support REPLACE.
+        // Propagate UNLINK and a plain MOVE, because Redis replicas and Valkey replicas before 9.2 do not support
+        // REPLACE.
         if let Some(old) = cx.keys.in_database(to, |keys| keys.remove(key)) {
             store::lazyfree::drop_entry(old);
             cx.keys.effects().rewrite(to, &[b"UNLINK", key]);

@@ -1,4 +1,4 @@
-//! OBJECT: the encoding, access data and reference count of a value.
+//! OBJECT: the encoding, LRU/LFU data and reference count of a value.
 
 use crate::common::help::help;
 use crate::common::prelude::*;
@@ -57,7 +57,8 @@ fn object_idletime(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn object_refcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let value = cx.keys.look_quietly(args.key()?).map(Entry::value);
-    // Match Redis, which does not share integers if the eviction policy needs per-key access data.
+    // Match Redis, which does not share integers under an LRU or LFU eviction policy, because it stores each key's
+    // LRU/LFU data in the value object.
     let shares = cx.settings.maxmemory_bytes == 0 || !cx.settings.maxmemory_policy.uses_access_bits();
     match value {
         None => cx.reply.null(),

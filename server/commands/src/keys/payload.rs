@@ -1,4 +1,5 @@
-//! Decodes RESTORE payloads from any Redis or Valkey version, and logs them in a format that all replicas can read.
+//! Decodes RESTORE payloads from any Redis or Valkey version, and propagates them in a format that all replicas can
+//! read.
 
 use crate::common::prelude::*;
 use crate::common::memory_check::MemoryCheck;
@@ -27,12 +28,15 @@ pub(super) fn decode(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, R
     })
 }
 
-/// Makes a deep copy for COPY. A shared value becomes two copies after a restart, so both should count toward
-/// `maxmemory` now. Returns `None` if the value stays shared, because a deep copy is unnecessary, does not fit in
-/// memory, or would change the encoding.
+/// Makes a deep copy for COPY. `copy` initially shares its value with the source key (copy-on-write). After a restart,
+/// the two keys would be loaded as separate values, so both should count toward `maxmemory` now.
+///
+/// Returns `None` if the value stays shared, because a deep copy is unnecessary, does not fit in memory, or would
+/// change the encoding.
 pub(super) fn separate(cx: &Cx<'_>, key: &[u8], copy: &Entry) -> Option<Entry> {
     let shared = copy.object_arc().filter(|_| cx.settings.maxmemory_bytes > 0)?;
-    // A client's COPY has already passed the normal OOM check, so it may exceed `maxmemory`.
+    // Ignore the OOM error: a client's COPY passed the usual `maxmemory` check before it ran, and like any other write
+    // it may then overshoot the limit.
     match MemoryCheck::of(cx).for_copies(2 * copy.memory_bytes() as u64) {
         Ok(true) => {}
         Err(error) if error == ReplyError::OOM => {}
@@ -76,7 +80,7 @@ impl PortablePayload {
         &self.payload
     }
 
-    /// Logs commands for the state that the portable payload cannot hold.
+    /// Propagates extra commands to the AOF and replicas, to recreate state that the portable payload cannot hold.
     pub(super) fn log_rest(&self, cx: &mut Cx<'_>, key: &[u8]) {
         with_type!(self.of, T => T::log_restored(cx, key));
     }

@@ -49,8 +49,8 @@ fn scan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let sample = args.flag("USAGE").then(|| UsageSample::parse(cx, args)).transpose()?;
     let options = ScanOptions::parse(args, ScanTarget::Keys, cx.settings.identity)?;
     if cursor == 0 {
-        // Only the first call can cover the whole database, so only it needs a point-in-time view. Keys can change
-        // between calls anyway.
+        // A scan that starts at cursor 0 may finish in one call, and its reply must then be a point-in-time view of the
+        // database. Later calls need no such view, because keys can change between calls anyway.
         cx.stop_other_threads()?;
     }
     let slots = slots_of(options.pattern);

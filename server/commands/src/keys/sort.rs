@@ -146,7 +146,8 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// Prefetches the keys for a group of elements starting at index `first`. Must be called for each index in order.
+    /// Prefetches the keys that this pattern names for a group of elements starting at index `first`. Call it for every
+    /// index in order: it does nothing unless `first` is at a group boundary.
     fn prefetch(&self, cx: &Cx<'_>, elements: &PackedStrings, first: usize) {
         const TOGETHER: usize = 32;
         let Pattern::Key { before, after, .. } = self else { return };
@@ -365,7 +366,8 @@ fn by_text(
     };
     let mut weights = PackedStrings::default();
     let mut keyed = Vec::with_capacity(texts.len());
-    // A list can contain the same element many times. Store a long weight only once.
+    // A list can contain the same element many times, each with the same BY value (weight). To save memory, store a
+    // long weight only once.
     const LONG_BYTES: usize = 256;
     let mut firsts = HashMap::default();
     for i in all {

@@ -164,7 +164,8 @@ impl Exposure {
         Exposure { prometheus: PrometheusExposure::Metric { name, kind, divisor }, ..self }
     }
 
-    /// See [`InfoExposure::Line`].
+    /// Makes INFO print this row's group on one line, named by `prefix` and this row's value, as in
+    /// `cmdstat_get:calls=1,usec=2`.
     pub const fn names_line(self, prefix: &'static str) -> Exposure {
         Exposure { info: InfoExposure::Line { prefix }, ..self }
     }
@@ -220,7 +221,7 @@ pub trait MetricGroup {
 
 /// A type that can be the value of a row.
 pub(crate) trait RowValue {
-    /// See [`Metric::members`].
+    /// The rows of this type if it is a nested group. Empty for a plain value.
     const MEMBERS: &[Metric] = &[];
 
     fn show_as(&self, metric: &'static Metric, view: &mut dyn MetricVisitor);

@@ -154,7 +154,7 @@ pub(crate) struct Usage {
     pub startup: u64,
     /// Memory outside the dataset: the startup baseline, the write log, connections, the cluster bus and any snapshot.
     pub overhead: u64,
-    /// Total memory used by the write log.
+    /// Total memory used by the write log, the in-memory buffer that feeds the AOF and replicas.
     pub log: u64,
     /// The part of `log` retained for readers that have fallen behind.
     pub log_for_readers: u64,

@@ -1,9 +1,9 @@
 //! A node's metrics, as one typed value. INFO, Prometheus and JSON are views of it.
 //!
 //! ```text
-//!  Server ──▶ Source ──▶ Metrics: sections, with one row for each metric ─┬─▶ admin::info      INFO
-//!                                                                         ├─▶ web::prometheus  /metrics
-//!                                                                         └─▶ serde            /figures
+//!  Server ──▶ MetricsContext ──▶ Metrics: sections, with one row for each metric ─┬─▶ admin::info      INFO
+//!                                                                                 ├─▶ web::prometheus  /metrics
+//!                                                                                 └─▶ serde            /figures
 //! ```
 //!
 //! Each metric is one row in its section's file; see [`declare`]. Names and order match Redis' INFO. Fields that do not

@@ -27,7 +27,8 @@ metrics! {
         #[serde(skip)]
         number: usize = index => plain().names_line("master");
         name: String = master.name.replace(['\r', '\n'], " ") => label("master_name");
-        // Declared before the address label, so that these counters keep the same labels after a failover.
+        // A Prometheus label applies to all rows declared after it. Declare these counters before the address label, so
+        // that they stay in the same time series when a failover changes the address.
         failovers: Failovers = Failovers::read(master) => plain().not_in_info();
         #[serde(flatten)]
         quorum_check: QuorumCheck = QuorumCheck::read(master) => plain().not_in_info();

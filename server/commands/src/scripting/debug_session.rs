@@ -94,8 +94,8 @@ impl DebuggedEval {
         let mut rng = fastrand::Rng::with_seed(os::random::seed());
         let mut effects = Effects::default();
         let mut out = Vec::new();
-        // Take exclusive access to copy the keys. This also waits for the client's IO thread to finish its batch and
-        // send the replies to earlier commands.
+        // Stop all IO threads while copying the keys. This also lets the client's IO thread finish its batch first, so
+        // the replies to earlier commands are sent before any debugger output.
         let exclusive = original.gate.enter_exclusive();
         let batch = Batch::begin(original);
         let rules = batch.rules(&self.session, self.command);

@@ -96,9 +96,11 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyErr
     Ok(())
 }
 
-/// After replaying a script from the AOF or the master, discards call failures that may also have occurred in the
-/// original run. Returns the error kind to use if the script itself failed. Redis before 7.0 logs any script that has
-/// written, even if it then fails.
+/// After replaying a script from the AOF or the master, discards the failures of its calls that may also have occurred
+/// in the original run. Database and memory errors are kept, because they depend on this server's configuration.
+///
+/// Returns the error kind to use if the script itself failed. Redis before 7.0 propagates any script that has written,
+/// even if it then fails. A failure after a write is therefore classified as `State`, which replay tolerates.
 #[cold]
 fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize, u64)) -> ErrorKind {
     let mut failures = cx.session.take_failures(earlier_failures);
@@ -108,8 +110,9 @@ fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize,
     if cx.keys.changes() > earlier_changes { ErrorKind::State } else { last }
 }
 
-/// Whether a script needs exclusive access. It runs concurrently only if it is guaranteed to get every lock that it may
-/// need.
+/// Whether a script needs exclusive access, which stops the other IO threads. Only the slots of its declared keys are
+/// locked in advance, and locking more could deadlock with another thread. The decision uses `task.reach`, a static
+/// analysis of which keys the script can access.
 fn must_run_alone(cx: &Cx<'_>, task: &ScriptCall<'_>) -> bool {
     match task.reach {
         // A client in a debugging session can run any command.
@@ -121,8 +124,8 @@ fn must_run_alone(cx: &Cx<'_>, task: &ScriptCall<'_>) -> bool {
         KeyAccessScope::NamedKeys if is_confined_to_slot(cx, task) => false,
         KeyAccessScope::DeclaredKeys | KeyAccessScope::NamedKeys => {
             let has_other_threads = cx.server.gate.threads() > 1;
-            // On a single thread, exclusive access is never requested, so update the counter here. With several
-            // threads, the counter is updated when access is granted.
+            // The IO thread count is tuned by how often commands need exclusive access. Normally that is counted when
+            // access is granted. With a single thread, this script never requests it, so count the need here.
             cx.stats.exclusive_needs.add(u64::from(!has_other_threads));
             has_other_threads
         }

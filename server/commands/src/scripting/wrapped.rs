@@ -1,5 +1,7 @@
-//! Runs [wrapped commands](persistence::aof::wrapped) from the AOF or the master, without Lua. These are commands
-//! logged inside an EVAL, so that servers that do not support them ignore the error.
+//! Runs [wrapped commands](persistence::aof::wrapped) from the AOF or the master, without Lua.
+//!
+//! A command that some Redis or Valkey versions lack is propagated inside an EVAL whose script ignores errors, so that
+//! those servers skip it. Balas recognizes that script and calls the command directly.
 
 use crate::common::prelude::*;
 use crate::exec::call;

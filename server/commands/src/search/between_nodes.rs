@@ -80,8 +80,11 @@ fn answer<Q: ShardRequest>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<Live
     })
 }
 
-/// Implements FT._MERGE. When it comes from the master or the AOF, the command is [wrapped](persistence::aof::wrapped)
-/// in an EVAL and runs without exclusive access. This is safe because no other client is writing.
+/// Implements FT._MERGE, which merges another node's index definitions into the local catalog.
+///
+/// The command normally runs with all other IO threads stopped. From the master or the AOF, it arrives
+/// [wrapped](persistence::aof::wrapped) in an EVAL, which does not stop them. This is safe because no other client is
+/// writing.
 fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     match args.bytes()? {
         b"" if cx.session.must_obey() => cx.server.data.indexes().clear(),

@@ -46,7 +46,8 @@ pub(super) fn change(
     let prefixes = |set: &IndexSet, name: &[u8]| Some(set.resolve(name)?.definition.prefixes().to_vec());
     let checked = names.iter().filter(|_| cx.session.is(SessionFlags::RESTRICTED));
     let checked: Vec<_> = checked.map(|name| (name.to_vec(), prefixes(&set, name))).collect();
-    // The search memory limit does not apply, because it could abort a change halfway.
+    // Submit the job directly, because `reply_later` would run it under the search memory limit, which could abort the
+    // change halfway.
     cx.server.searches.submit(JobKind::OtherNodes, None, cx.session, move |searches, out| {
         let count = searches.change_catalog(|set| {
             let change = edit(set)?;
@@ -60,7 +61,7 @@ pub(super) fn change(
     Ok(())
 }
 
-/// Like [`change`], for the index whose name or alias is the first argument.
+/// Applies the catalog change that `edit` computes for one index, whose name or alias is the command's first argument.
 pub(super) fn change_index(
     cx: &mut Cx<'_>,
     args: &Args<'_>,

@@ -61,7 +61,8 @@ pub(super) fn query_of<Q: ShardRequest>(
 ) -> Result<Query<Q>, ReplyError> {
     let patterns = crate::common::readable_patterns(cx, args);
     let mut words = args.rest().collect::<Vec<_>>();
-    // Pass the settings as arguments so that they reach all shards. A later DIALECT overrides the default.
+    // The arguments are forwarded to other shards, so add this node's search settings to them to make all shards use
+    // the same values. Insert them before the client's options, so that an explicit DIALECT overrides the default.
     let mut settings = Q::node_options(cx.settings).to_args();
     let dialect = cx.settings.search_default_dialect;
     if Q::HAS_DIALECT && dialect != 1 {
@@ -155,7 +156,8 @@ fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
     })
 }
 
-/// Merges records into the index catalog, and logs the new ones in a form that Redis and Valkey ignore.
+/// Merges records into the index catalog. Propagates the new records to the AOF and replicas, wrapped in an EVAL that
+/// has no effect on Redis and Valkey.
 pub(super) fn merge(cx: &mut Cx<'_>, records: Catalog) {
     let taken = cx.server.data.merge_indexes(records);
     if !taken.is_empty() {
@@ -189,7 +191,8 @@ pub(super) fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
     index.log_deletion(keys.len());
     for key in &keys {
         delete_document(cx, key);
-        // Log each deletion separately, because in cluster mode a logged transaction must stay within one slot.
+        // Propagate each deletion separately. Together they would be wrapped in one MULTI/EXEC, which in cluster mode
+        // must not span slots.
         if !cx.in_transaction {
             cx.keys.record_changes();
             cx.session.note_write(cx.keys.append_to_log());

@@ -145,7 +145,8 @@ fn list(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Declares an internal command that Redis writes to its replicas and AOF. During replay, a failure is only logged.
+/// Declares an internal command that Redis writes to its replicas and AOF. If it fails during replay, it is skipped
+/// with a warning.
 const fn logged(name: &'static str, arity: i32, handler: Handler) -> CommandSpec {
     row::search(name, arity, flags!(WRITE | EXCLUSIVE), handler)
         .all_keys(key!(UPDATE))

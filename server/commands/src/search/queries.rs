@@ -129,8 +129,8 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, IndexOperation::Inspect)?;
     let is_resp3 = cx.reply.resp == Resp::V3;
     let deadline = Deadline::of_client(cx.session, cx.settings.search_timeout_ms);
-    // Hide the last indexing error unless the user may search: the error can quote a value, and FT.INFO is not in
-    // `@read`.
+    // Hide the last indexing error unless the user may run FT.SEARCH. The error can quote a stored value, and a user
+    // without the `@read` ACL category can still run FT.INFO.
     let shows_values = permissions::may_run(cx, "ft.search", &index.definition, IndexOperation::Inspect);
     run(cx, &index.clone(), move |searches, place, out| {
         let (mut stats, scanned) = match place {

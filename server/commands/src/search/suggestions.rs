@@ -157,7 +157,8 @@ fn sugadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.reply.integer(set.len() as i64);
     drop(set);
     cx.keys.changed(key, EventClasses::ZSET, "zadd");
-    // Log ZADD before ZREM, so that a key with a single member is not deleted and keeps its expiry.
+    // Propagate ZADD before ZREM. In the other order, replacing the only member would briefly empty the set on a
+    // replica, which would delete the key and lose its expiry.
     cx.keys.effects().rewrite(cx.session.db(), &[b"ZADD", key, b"0", &new]);
     if let Some(old) = &old {
         cx.keys.effects().rewrite(cx.session.db(), &[b"ZREM", key, old]);

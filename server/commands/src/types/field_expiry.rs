@@ -65,7 +65,8 @@ fn publish<'f, T: FieldExpiryCommands>(
     }
 }
 
-/// Records the removal of fields whose new expiry [`is_past`], and removes the key if it is empty.
+/// Updates the statistics and publishes the keyspace event for fields that were removed because their new expiry is in
+/// the past. Removes the key if it is now empty.
 pub(super) fn publish_expired<'f, T: FieldExpiryCommands>(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -77,7 +78,8 @@ pub(super) fn publish_expired<'f, T: FieldExpiryCommands>(
     cx.keys.remove_if_empty(key);
 }
 
-/// Logs `head`, followed by `count` and that many fields. `name(i)` returns field `i`.
+/// Propagates a command to the AOF and replicas. It consists of `head`, followed by `count` and that many fields.
+/// `name(i)` returns field `i`.
 fn log<'n, T: FieldExpiryCommands>(
     cx: &mut Cx<'_>,
     head: &[&[u8]],
@@ -90,7 +92,8 @@ fn log<'n, T: FieldExpiryCommands>(
     let db = cx.keys.db();
     let mut number = itoa::Buffer::new();
     if cx.server.replication.wraps(T::FEATURE) {
-        // Wrap the command so that an older replica ignores it, instead of discarding the enclosing transaction.
+        // An older replica may not know this command, and would then discard the whole transaction that contains it.
+        // Wrap it in an EVAL that ignores errors, so that only this command is skipped.
         let emit = |words: &[&[u8]]| cx.keys.effects().rewrite(db, words);
         return CommandWrapper { key: head[1], emit }.for_fields(head, &Vec::from_iter((0..count).map(name)));
     }
@@ -103,7 +106,7 @@ fn log<'n, T: FieldExpiryCommands>(
     cx.keys.effects().rewrite_from(db, (0..head.len() + 1 + count).map(word));
 }
 
-/// Logs the new expiry of `count` fields as an absolute time. `name(i)` returns field `i`.
+/// Propagates the new expiry of `count` fields as an absolute time. `name(i)` returns field `i`.
 pub(super) fn log_times<'n, T: FieldExpiryCommands>(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -119,7 +122,7 @@ pub(super) fn log_times<'n, T: FieldExpiryCommands>(
     );
 }
 
-/// Logs the expiry times of all expiring fields of a key.
+/// Propagates the expiry times of all expiring fields of a key.
 pub(super) fn log_all_times<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8]) {
     let Some(timed) = cx.keys.held(key).and_then(Entry::timed_fields) else { return };
     let mut by_time = BTreeMap::<_, Vec<_>>::new();
@@ -133,7 +136,7 @@ pub(super) fn log_all_times<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8])
     }
 }
 
-/// Logs the removal of the fields' TTLs.
+/// Propagates the removal of the fields' TTLs.
 pub(super) fn log_persist<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) {
     log::<T>(cx, &[T::PERSIST.command, key, T::KEYWORD], fields.len(), |at| fields.get(at));
 }
@@ -225,7 +228,8 @@ pub(super) fn persist<T: FieldExpiryCommands>(
         cx.keys.unchanged();
         return Ok(());
     }
-    // Log the canonical form, because Valkey's rules accept any word in place of FIELDS.
+    // Propagate a rebuilt command rather than the original. When emulating Valkey, any word is accepted in place of
+    // FIELDS, but a Redis replica would reject that.
     log_persist::<T>(cx, key, fields);
     publish::<T>(cx, persisted.count(), key, T::PERSIST.event, persisted.names());
     Ok(())

@@ -76,8 +76,8 @@ impl<'k> SetOperand<'k> {
         };
     }
 
-    /// Like [`SetOperand::each`], but for a `show` that looks each member up in `other`. Prefetches the memory that those
-    /// lookups will read.
+    /// Calls `show` for each member and its score, until it returns `Break`. Use this when `show` looks each member up
+    /// in `other`: it prefetches the memory that those lookups will read.
     pub(super) fn each_for_lookup(
         self,
         other: Option<SetOperand<'_>>,

@@ -1,7 +1,8 @@
 //! The sync mark: the file `replication-PORT.synced`, which records how much of the AOF has been synced.
 //!
-//! An AOF that was truncated right after a checksum annotation (a *seal*) looks complete. With synchronous replication,
-//! a restarted node must know whether its files hold every acknowledged write, so it stores their length separately.
+//! With synchronous replication, a restarted node must know whether its AOF holds every acknowledged write. The
+//! checksum annotations in the AOF cannot prove this, because a file that was truncated right after one looks complete.
+//! The synced length is therefore stored in a separate file.
 //!
 //! **Invariant:** while the mark is maintained, it is written after each AOF sync and before the writes are
 //! acknowledged. The mark itself is synced only once per second, because an extra sync would double the latency of each
@@ -45,8 +46,11 @@ impl SyncMark {
         }
     }
 
-    /// Empties the mark file, so that a damaged AOF is treated as truncated even after a repair. Comparing lengths is
-    /// not enough: after a power failure, the mark may be stale, and the damage may lie beyond the recorded length.
+    /// Records that the AOF is damaged by emptying the mark file. `detects_truncation` reports an empty mark as a
+    /// truncation, even after the AOF has been repaired.
+    ///
+    /// Comparing lengths would not be enough. After a power failure, the mark may be stale, so a repair could remove
+    /// acknowledged writes that lie beyond the recorded length.
     pub fn note_damage(settings: &Settings) {
         // Ignore errors, because most nodes have no mark file.
         let _ =

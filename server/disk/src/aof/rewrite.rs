@@ -61,8 +61,8 @@ impl Aof {
         if phase == RewritePhase::Scheduled { RewriteStatus::Scheduled } else { RewriteStatus::Started }
     }
 
-    /// Counts a client write on a writable replica. Such a write has no replication offset, so only a rewrite can
-    /// persist it.
+    /// Counts a client write on a writable replica. Such a write bypasses the write log that feeds the AOF, so it
+    /// reaches the AOF only through the snapshot of a rewrite.
     pub fn note_unlogged_write(&self) {
         self.unlogged_writes.fetch_add(1, Ordering::Relaxed);
     }
@@ -152,7 +152,9 @@ impl Aof {
             let is_wanted = || self.rewrite.is_wanted(number);
             let mut base = self.snapshots.take(&format, is_wanted, |()| writer.create_base(), |_| Ok(()))?;
             base.sync()?;
-            // Take the lock, because `switch_on` needs the same files and cancels this rewrite under that lock.
+            // If the AOF is being enabled concurrently, `switch_on` cancels this rewrite under the `core` lock, and
+            // then opens the same files. Hold that lock, so that this cannot happen between the check and the
+            // installation of the base.
             let _core = self.core.lock();
             if !is_wanted() {
                 return Err(io::ErrorKind::Interrupted.into());
@@ -180,8 +182,8 @@ impl Aof {
         }
     }
 
-    /// Runs `step`, which switches AOF files. A switch takes several fsyncs, so each one is reported as
-    /// [progress](Aof::switch_progress).
+    /// Runs `step`, which switches AOF files. A switch takes several fsyncs, and each one is reported as
+    /// [progress](Aof::switch_progress) so that a slow switch is not mistaken for a hung disk.
     fn switch_files<R>(&self, step: impl FnOnce() -> R) -> R {
         self.is_switching.store(true, Ordering::Relaxed);
         let result = step();
@@ -288,8 +290,8 @@ impl Aof {
         Ok(TemporaryBase { is_rdb: !format.is_commands, checksum: base.checksum, unlogged_writes })
     }
 
-    /// Writes the log to the AOF, then calls `link` while the files cannot change. Later writes go to a new increment,
-    /// so hard links to the files keep their contents.
+    /// Flushes pending writes to the AOF, then calls `link` to hard-link the AOF files while they cannot change. Later
+    /// writes go to a new increment, so the linked files keep their contents.
     pub(crate) fn freeze_files<R>(
         &self,
         _: ExclusiveProof<'_>,
@@ -384,8 +386,8 @@ impl Aof {
         }
     }
 
-    /// Like [`Aof::switch_on`], for callers with no client to report an error to. After an error, writes are rejected
-    /// until [`Aof::cron`] has created the AOF.
+    /// Enables the AOF if `appendonly` is set. Unlike [`Aof::switch_on`], this has no client to report an error to.
+    /// Instead, an error causes writes to be rejected until [`Aof::cron`] has created the AOF.
     pub fn resume(&self, proof: ExclusiveProof<'_>) {
         if self.config.settings_shared().appendonly
             && let Err(error) = self.switch_on(proof)
@@ -418,7 +420,8 @@ impl Aof {
     ///
     /// - The AOF has grown by `auto-aof-rewrite-percentage`.
     /// - `appendonly` is on, but there is no working AOF with a base, as after a failed rewrite or a full sync.
-    /// - A replica whose AOF [lacks writes](Aof::lacks_writes) has been promoted.
+    /// - A writable replica has been promoted, and its AOF [lacks](Aof::lacks_writes) client writes from before the
+    ///   promotion.
     pub(crate) fn cron(&self, settings: &Settings) {
         let is_rewriting = self.rewrite.phase().is_some();
         let lacks_base = !self.is_open() || self.waits_for_base.load(Ordering::Relaxed) || self.has_failed();

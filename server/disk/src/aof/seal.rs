@@ -4,8 +4,10 @@
 //! ```text
 //!  #balas-at:REPLID OFFSET CHECKSUM         after a write to the file, if another node knows the replication ID
 //!  #CHECKSUM                                the same ID, and the offset has grown by the bytes since the last seal
-//!  #balas-repl:REPLID OFFSET DB CHECKSUM    after an orderly shutdown, followed by `balas-json`. Earlier builds write less
+//!  #balas-repl:REPLID OFFSET DB CHECKSUM    after an orderly shutdown
 //! ```
+//!
+//! The shutdown seal ends with the word `balas-json`. Older Balas versions omit that word, and some also omit the checksum.
 //!
 //! **Invariant:** an offset is trusted only if its seal is the last line of the AOF, and the checksum matches all
 //! preceding bytes in all files. An edit, a lost block or a write by another server therefore invalidates the seal.
@@ -50,8 +52,9 @@ impl SealWriter {
     /// Writes `commands`, followed by a seal if one is needed. The buffer must end at a command boundary, and `offset`
     /// is the replication offset of that boundary.
     ///
-    /// Requires: the commands have already been read from the write log. This function must read the replication ID
-    /// afterward, because a newer ID is valid for old offsets, but an older ID is not valid for new ones.
+    /// Requires: the commands have already been read from the write log, so that this function reads the replication ID
+    /// after them. The order matters if the ID changes in between: the new ID is also valid for earlier offsets, but
+    /// the old ID is not valid for later ones.
     pub(super) fn write(
         &mut self,
         writer: &mut AofWriter<DiskStorage>,
@@ -115,8 +118,8 @@ pub struct Seal {
 }
 
 impl Seal {
-    /// Creates a seal from the position in an RDB base's header. It is a lower bound on the AOF's position, and is
-    /// never [valid](Seal::is_valid).
+    /// Creates a seal from the replication position in the header of an RDB base file. Commands may follow the base, so
+    /// this is only a lower bound on the AOF's position, and the seal is never [valid](Seal::is_valid).
     pub fn of_base(position: Position) -> Seal {
         Seal { position, is_shared: false, checksum: None, line: Vec::new(), end: u64::MAX, quiet_from: None }
     }

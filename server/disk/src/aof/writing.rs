@@ -1,4 +1,7 @@
-//! Copies the write log to the append-only file, and syncs the file.
+//! Copies the in-memory write log ("the log") to the append-only file, and syncs the file.
+//!
+//! A reply to a write is *held* until the write is in the file or, with `appendfsync always`, until it is synced. IO
+//! threads perform fast writes themselves, and leave any write that could block to the `aof` thread.
 //!
 //! A *seal* is an annotation that follows written commands, and records their replication offset and a checksum.
 
@@ -32,12 +35,14 @@ const AVOID_FILE: Duration = Duration::from_secs(1);
 /// How long the `aof` thread may sleep while `appendonly` is on. It has to poll, because background threads append to
 /// the log without waking it.
 const IDLE: Duration = Duration::from_millis(100);
-/// The pause between writes during an fsync that replies do not wait for.
+/// How long the `aof` thread pauses between writes while an `everysec` fsync is running. Replies normally do not wait
+/// for those writes.
 const PACE: Duration = Duration::from_millis(1);
 /// The delay before retrying a failed write.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How long an IO thread may pause during a sync to let requests accumulate. Roughly one sync on a fast disk.
+/// With `appendfsync always`, how long an IO thread may pause during a sync to let requests accumulate. This is roughly
+/// the duration of one sync on a fast disk.
 const SYNC_PAUSE: Duration = Duration::from_micros(250);
 /// The minimum interval between the starts of two syncs with `appendfsync everysec`.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -67,7 +72,7 @@ pub(super) struct OpenAof {
     is_whole: bool,
     /// The time of the last timestamp annotation, in seconds.
     noted_s: i64,
-    /// The compression dictionary as of the last write.
+    /// The `value-compression` dictionary that was last recorded in the AOF.
     dictionary: Option<DictionaryContent>,
     /// The log offset after the last written byte.
     written_offset: u64,
@@ -181,7 +186,8 @@ impl Aof {
         }
     }
 
-    /// Writes the log entries of an IO thread's batch to the file, or lets the `aof` thread do it.
+    /// Writes new log entries to the file after an IO thread has run a batch of commands. If the write could block,
+    /// wakes the `aof` thread to do it instead.
     pub fn write_batch(&self, settings: &Settings, stats: &ThreadStats) {
         if settings.appendfsync != AppendFsync::Always
             && let Some(mut core) = self.core.try_lock()
@@ -257,8 +263,8 @@ impl Aof {
         if result.is_ok() && syncs_itself && !self.avoids_syncs(&settings) && !core.is_synced() {
             result = core.sync(self).inspect_err(|error| self.failed(SYNC_FAILED, error));
         }
-        // Log entries meant only for replicas never reach the file. Advance the synced offset past them, because
-        // clients may be waiting for it.
+        // Some log entries, such as pings, are meant only for replicas. They never reach the file, so they trigger no
+        // sync. Advance the synced offset past them anyway, because clients may be waiting for that offset.
         if result.is_ok() && core.is_synced() && self.synced_offset() < Some(core.written_offset) {
             core.synced(self, core.written_offset);
         }
@@ -407,9 +413,12 @@ impl OpenAof {
         }
     }
 
-    /// Whether the file needs a seal even without new commands. Pings and Pub/Sub messages advance the offset too, so a
-    /// seal is written whenever they add up to half the backlog size. This keeps a partial resync possible after a
-    /// crash.
+    /// Whether the file needs a seal even without new commands.
+    ///
+    /// Pings and Pub/Sub messages advance the replication offset, but are not written to the AOF. After a crash, the
+    /// node resumes from the offset in its last seal, and a partial resync works only if that offset is still in the
+    /// master's backlog. A seal is therefore also written when the offset has advanced by half the backlog size (at
+    /// least 256 KiB, at most 8 MiB).
     fn needs_seal(&self, aof: &Aof) -> bool {
         let history = aof.data.history();
         let most_bytes = (aof.config.settings().repl_backlog_bytes / 2).clamp(256 << 10, 8 << 20);

@@ -135,8 +135,9 @@ fn begin_revert(settings: &Settings) -> io::Result<Option<RevertDirs>> {
     let Some(set) = marked_old_files(settings)? else { return Ok(None) };
     log::warning(&format!("Found {BACKUP_MARK} in {}: loading these files", set.display()));
     let chosen = id_of(&set);
-    // Rename the newest set, which may be the chosen one, so that loading cannot reuse it to preserve files. The chosen
-    // set is deleted after loading.
+    // Loading may need to preserve the data files, and reuses the newest set if it already links to them. That must not
+    // be the chosen set, which is deleted after loading. Give the newest set a numeric suffix, so that it cannot be
+    // reused.
     number_newest(settings)?;
     let replaced = set_aside(settings, FileRetention::Unique)?;
     if let Some(path) = &replaced {

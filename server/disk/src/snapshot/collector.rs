@@ -1,4 +1,5 @@
-//! A snapshot's queue: keys that have been captured but not yet written.
+//! A snapshot's queue: keys that have been captured but not yet written. A key is *captured* when the snapshot thread
+//! visits it, or earlier if a command is about to change it.
 //!
 //! The queue's memory is [excluded from `maxmemory`](os::work_memory), so it must be tracked. The size of encoded keys
 //! is known. A large value is shared with the keyspace, so it costs only the parts that commands have since changed or
@@ -52,7 +53,8 @@ pub(super) struct KeyCollector {
     unmeasured: Mutex<Vec<Weak<FlushedSlotEntry>>>,
     /// The number of keys received so far.
     keys: AtomicUsize,
-    /// The memory that per-slot bookkeeping has added to [`SNAPSHOT`].
+    /// The memory that the keyspace uses to track this snapshot's progress in each slot. It is charged to [`SNAPSHOT`]
+    /// until the collector is dropped.
     bookkeeping_bytes: AtomicI64,
     _write_buffers: MemoryCharge,
 }
@@ -78,9 +80,10 @@ struct SmallValueBatch {
     db: usize,
     keys: usize,
     encoded: Vec<u8>,
-    /// Deleted keys and compressed strings, which are copied now and encoded later to save memory. A copy of a deleted
-    /// key reuses the gaps that deletions leave in the allocator's pages, and a compressed string would grow when
-    /// encoded.
+    /// Entries that are copied now and encoded later, because that uses less memory:
+    ///
+    /// - Keys that are being deleted. Their copies fit into the gaps that deletions leave in the allocator's pages.
+    /// - Compressed strings, which would grow when encoded.
     copies: Vec<Entry>,
     copied_bytes: usize,
     charge: MemoryCharge,
@@ -133,8 +136,9 @@ impl LargeValue {
             whole_bytes,
             charges: Mutex::new((SNAPSHOT.charge(0), SHARED_WITH_SNAPSHOT.charge(0))),
         };
-        // If the keyspace is dropping the value, charge all of it to the snapshot immediately, so that eviction sees
-        // the usage that counts toward `maxmemory` fall.
+        // If the key is being deleted or overwritten, only the snapshot keeps its value alive. Charge the whole value
+        // to the snapshot now, so that it stops counting toward `maxmemory`. Otherwise, evicting the key would appear
+        // to free nothing.
         value.charge(if is_dropped { whole_bytes } else { 0 });
         value
     }
@@ -389,7 +393,8 @@ impl SlotSaver for KeyCollector {
     fn adopt(&self, slot: FlushedSlot) {
         let flushed = Arc::new(Mutex::new((slot, SNAPSHOT.charge(0))));
         self.unmeasured.lock().push(Arc::downgrade(&flushed));
-        // Measuring the slot now would delay FLUSHDB, so assume the worst case until `measure` runs.
+        // Measuring the flushed slot now would delay FLUSHDB. Until `measure` runs, assume the worst case: that the
+        // slot accounts for all used memory.
         UNMEASURED.add(memory::used_bytes() as i64);
         self.edit_queue(|queue| queue.flushed.push(flushed));
     }

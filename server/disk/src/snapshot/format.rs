@@ -70,8 +70,9 @@ impl SnapshotService {
             (self.dialect_for(format), self.saves.dialect.get(&self.config.settings_shared()));
         let reader = match format.recipient {
             Recipient::Named(named) if named.fork() == Some(ServerFamily::Valkey) => named,
-            // Replicas running Redis 8.0 to 8.12 cannot be told apart, so take the listpack back-length encoding from
-            // the data directory's dialect.
+            // Redis 8.8 changed how listpacks encode the trailing length (backlen) of some elements, but replicas
+            // running Redis 8.0 to 8.12 cannot be told apart. Assume that they need the same encoding as this node's
+            // own files.
             Recipient::Named(Dialect::Redis88) if own.backlens() == BacklenEncoding::Short => own,
             Recipient::OwnFiles | Recipient::Balas if own.reads(dialect) => own,
             _ => dialect,

@@ -103,7 +103,8 @@ impl<'s> DatasetLoader<'s> {
         std::thread::sleep(Duration::from_micros(micros));
     }
 
-    /// Loads an RDB file. Then records the new keys, logs a summary, and updates INFO and the data directory's dialect.
+    /// Loads an RDB file, logs a summary, and updates the statistics for INFO. Also records which server wrote the
+    /// file, because this node writes its own files in that server's format by default.
     pub fn load(mut self, reader: &mut Reader<'_>) -> Result<RdbMetadata, rdb::LoadError<EntryError>> {
         let report = std::thread::scope(|scope| {
             let keyspace = self.keyspace;
@@ -315,8 +316,8 @@ impl Disk {
         Ok(loader.load(&mut Reader::new(file, self.read_options()))?)
     }
 
-    /// Sets the data directory's dialect from an RDB file's header without loading the file, unless the dialect is
-    /// already known.
+    /// Reads an RDB file's header to learn which server wrote it. That server's format (its *dialect*) becomes the
+    /// default for this node's files, unless an earlier file has already set the default.
     pub fn note_dialect_of(&self, path: &Path) {
         let Ok(file) = File::open(path) else { return };
         let mut reader = Reader::new(file, self.read_options());
@@ -393,7 +394,8 @@ pub struct RdbMetadata {
     /// The search indexes of a [staged](StagedDataset) dataset.
     pub indexes: Catalog,
     pub graphs: Vec<Vec<u8>>,
-    /// For a staged dataset: the metadata of the restore that was in progress when the file was saved, if any.
+    /// For a staged dataset: the metadata of the `balas restore` run that was in progress when the file was saved, if
+    /// any.
     pub restore_note: Option<Vec<u8>>,
 }
 

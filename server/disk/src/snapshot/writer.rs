@@ -117,7 +117,7 @@ impl<W: Write> SnapshotWriter<W> {
         }
     }
 
-    /// Writes the metadata of an unfinished restore, in a form that Redis and Valkey skip.
+    /// Writes the metadata of an unfinished `balas restore`, in a form that Redis and Valkey skip.
     pub(super) fn restore_note(&mut self, note: &[u8]) -> io::Result<()> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.aux(RESTORE_FIELD, note),

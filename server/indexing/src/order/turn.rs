@@ -91,7 +91,8 @@ impl CatalogChange {
             voters: owners,
             ..CatalogChange::new(self.began_ms)
         };
-        // All masters ask the owners in the same order, so that one of several competing masters wins.
+        // All masters ask the owners in the same order. Competing masters then conflict at the first owner, and one of
+        // them wins, instead of splitting the votes.
         reachable.sort_unstable_by(|a, b| b.cmp(a));
         self.ask_next(reachable, SearchError::ClusterDown)
     }

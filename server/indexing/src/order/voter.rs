@@ -19,8 +19,9 @@ pub(crate) struct Voter {
 }
 
 impl Voter {
-    /// Creates a voter. Grants are not persisted, but versions track wall-clock time, so any version granted before a
-    /// restart or failover is below `unix_ms`.
+    /// Creates a voter that grants only versions above `unix_ms`. A voter must never grant an older version again, but
+    /// it forgets its grants in a restart or failover. Versions track wall-clock time, so all of those grants are below
+    /// `unix_ms`.
     pub(crate) fn new(unix_ms: i64) -> Voter {
         Voter { version: unix_ms.max(0) as u64, holder: None, open_until_ms: None }
     }

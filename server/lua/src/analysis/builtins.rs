@@ -15,8 +15,8 @@ pub(super) enum Builtin {
     TableLibrary,
     /// The table `cjson` or `cmsgpack`.
     CodecLibrary,
-    /// A function that does not modify, call or return its arguments. Metamethods do not matter here, because a table
-    /// that has one has already escaped.
+    /// A function that does not modify, call or return its arguments, such as `type`. It may invoke an argument's
+    /// metamethod, but that needs no modeling: the table already escaped when it was passed to `setmetatable`.
     Inspect,
     Assert,
     Insert,
@@ -66,7 +66,8 @@ impl Analysis<'_> {
                 return self.sets.union(call, ValueSet::UNKNOWN);
             }
             (Builtin::Api, Some(b"call" | b"pcall")) => Builtin::CallCommand,
-            // Registered functions do not escape, because the host passes them to the analysis as callbacks.
+            // A function passed to `redis.register_function` does not escape. The host lists all registered functions
+            // when it starts the analysis, which treats each as an entry point.
             (Builtin::Api, Some(b"register_function"))
             | (Builtin::TableLibrary, Some(b"concat" | b"getn" | b"maxn"))
             | (Builtin::CodecLibrary, Some(b"encode" | b"pack")) => Builtin::Inspect,

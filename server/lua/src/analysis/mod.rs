@@ -45,7 +45,8 @@ impl CommandCall<'_> {
         self.arguments.is_exact.then_some(self.arguments.first.len())
     }
 
-    /// Returns the position from which all remaining arguments share one set of possible values.
+    /// Returns the position from which all remaining arguments share one set of possible values, as the results of a
+    /// trailing `unpack(KEYS)` do.
     pub fn uniform_from(&self) -> usize {
         self.arguments.first.len()
     }
@@ -197,7 +198,8 @@ impl<'l> Analysis<'l> {
         }
     }
 
-    /// Raises each function's rating to the maximum over its possible callees, which include all escaped functions.
+    /// Raises each function's rating (see `Lua::rate_calls`) to the highest rating among the functions that it may
+    /// call. Escaped functions count as callees of every function, because unmodeled code can call them at any time.
     fn with_callees<R: Ord + Copy>(&mut self, mut ratings: Vec<R>) -> Option<Vec<R>> {
         loop {
             let escaped = self.functions.iter().zip(&ratings).filter(|(function, _)| function.has_escaped);

@@ -6,8 +6,8 @@ use super::{Analysis, CHUNK, TableFacts};
 use crate::code::{Instruction, Op, Operand, UpvalueSource, Prototype, VarargMode};
 use crate::value::{Str, Value, ValueView};
 
-/// The number of table constructors tracked per function. Later ones share the last entry, so that large data literals
-/// do not create huge sets.
+/// The maximum number of table constructors per function that get their own abstract table. Further constructors share
+/// the last abstract table, so that large data literals do not create huge value sets.
 const CONSTRUCTORS_MAX: usize = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
@@ -177,7 +177,7 @@ impl FunctionWalker<'_, '_> {
             }
             Op::ForLoop => self.set(a + 3, ValueSet::UNKNOWN).and_then(|()| self.branch(i.x())),
             // The operands need not be marked as escaped. A comparison calls a metamethod only if both operands have
-            // it, in which case both have already escaped.
+            // it, and such operands already escaped when they were passed to `setmetatable`.
             Op::Equal | Op::Less | Op::LessEqual | Op::Test => self.branch(1),
             Op::TestSet => {
                 self.branch(1)?;

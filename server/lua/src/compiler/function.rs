@@ -147,7 +147,8 @@ impl Compiler<'_> {
     pub(super) fn constant(&mut self, value: Value) -> Result<i32> {
         let heap = &mut *self.lexer.heap;
         let indexes = self.function.constant_indexes;
-        // Nil cannot be a table key, so use the lookup table itself as a stand-in.
+        // Nil cannot be a table key, so the nil constant is stored under the `constant_indexes` table itself, which no
+        // other constant can equal.
         let key = if value.is_nil() { indexes.into() } else { value };
         if let Some(index) = heap.tables[indexes.0].get(key, &heap.strings).as_number() {
             return Ok(index as i32);
@@ -345,7 +346,8 @@ fn specialize(instruction: &mut Instruction, constants: &[Value], strings: &Stri
         (Op::Mul, Register(_), Constant(_)) => Op::MulRK,
         (Op::Div, Register(_), Constant(_)) => Op::DivRK,
         (Op::Mod, Register(_), Constant(_)) => Op::ModRK,
-        // Comparing bits is exact: only zero has two representations, and a constant is never NaN.
+        // `EqualRK` compares bit patterns. That would be wrong only for zero, which has two representations, and for
+        // NaN, which is never a constant.
         (Op::Equal, Register(_), Constant(index)) if constant(index).as_number() != Some(0.0) => Op::EqualRK,
         (Op::Less, Register(_), Register(_)) => Op::LessRR,
         (Op::LessEqual, Register(_), Register(_)) => Op::LessEqualRR,

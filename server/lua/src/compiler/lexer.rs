@@ -8,7 +8,8 @@ use crate::value::{Error, Result, Str};
 use std::fmt;
 use std::rc::Rc;
 
-/// The number of work steps charged to the meter for reading and compiling one token.
+/// The cost of reading and compiling one token, in the work steps that `Meter` counts to decide when to check for an
+/// interruption.
 const TOKEN_STEPS: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -99,7 +100,8 @@ impl fmt::Display for Token {
     }
 }
 
-/// A placeholder that makes an error message quote the partially read token.
+/// The `near` argument that makes `Lexer::error` quote a partially read token. For any number token, `error` quotes the
+/// text read so far, so the value 0.0 is irrelevant.
 const PARTIAL: Option<Token> = Some(Token::Number(0.0));
 
 pub(super) struct Lexer<'a> {

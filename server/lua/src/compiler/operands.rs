@@ -30,7 +30,7 @@ pub(super) enum ExprKind {
     Register(u8),
     /// The results of the call instruction at this position. The number of results can still be changed.
     Call(usize),
-    /// Like `Call`, for `...`.
+    /// The values of `...`, loaded by the instruction at this position. The number of values can still be changed.
     Vararg(usize),
 }
 

@@ -40,7 +40,8 @@ mod shortcuts {
     }
 
     pub(super) fn fold(args: &[Cell<Value>], f: impl Fn(u32, u32) -> u32) -> Option<u32> {
-        // Calls with more arguments than this take the slow path, which accounts for the work done.
+        // This fast path does not count its work toward the script's next interruption check, so it must stay short.
+        // Calls with more arguments take the regular path.
         const ARGS_MAX: usize = 8;
         let (first, others) = args.split_first().filter(|_| args.len() <= ARGS_MAX)?;
         others.iter().try_fold(bits(first)?, |result, arg| Some(f(result, bits(arg)?)))

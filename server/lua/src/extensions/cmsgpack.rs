@@ -244,7 +244,8 @@ impl<'a> Reader<'a> {
 
     fn map(&mut self, len: usize, depth: usize) -> Result<Value> {
         self.check_depth(depth)?;
-        // Do not presize the table. Its size affects key order, which must match lua-cmsgpack.
+        // Do not presize the table. Its capacity affects the order in which `pairs` visits the keys, and that order
+        // must match lua-cmsgpack's.
         let table = self.lua.table(0, 0)?;
         for _ in 0..len {
             let (key, value) = (self.value(depth)?, self.value(depth)?);

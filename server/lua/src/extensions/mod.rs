@@ -59,8 +59,8 @@ fn pcall(lua: &mut Lua) -> Result<usize> {
     Ok(count)
 }
 
-/// Creates a table for `len` list items. Its capacity matches a table built by appending, because capacity affects `#`
-/// once there are holes.
+/// Creates a table for `len` list items, with the capacity that it would have after appending them one by one, as the C
+/// libraries do. Capacity is observable: it affects the result of `#` once a script sets items to nil.
 pub fn list_for(lua: &mut Lua, len: usize) -> Result<Table> {
     lua.table(if len == 0 { 0 } else { len.next_power_of_two() }, 0)
 }

@@ -136,7 +136,7 @@ fn pack(lua: &mut Lua) -> Result<usize> {
             b'c' | b's' => {
                 let text = lua.check_text(arg)?;
                 let len = if size == 0 { text.len() } else { size };
-                // `arg + 1` is deliberate: the C library's error also names the next argument.
+                // `arg + 1` is deliberate: the C library's error message has the same off-by-one argument number.
                 out.extend(text.get(..len).ok_or_else(|| lua.arg_error(arg + 1, "string too short"))?)?;
                 out.fill(0, usize::from(option == b's'))?;
             }

@@ -52,8 +52,8 @@ impl<T: Default> Arena<T> {
         }
         meter.reserve(Self::BLOCK_BYTES)?;
         meter.spend(BLOCK_SLOTS);
-        // Raise the GC threshold by the new block's size, because slots should count toward the threshold only once
-        // they are occupied.
+        // The whole block now counts as used memory, but empty slots should not trigger a collection. Compensate by
+        // raising the GC threshold. `allocate` lowers it again for each slot that it fills.
         meter.threshold_bytes.set(meter.threshold_bytes.get().saturating_add(Self::BLOCK_BYTES));
         self.blocks.push(Box::new(std::array::from_fn(|_| T::default())));
         self.used.push(0);

@@ -171,8 +171,8 @@ impl Heap {
 
     /// Schedules the next collection for when the live size has doubled, or sooner near the memory limit.
     pub(crate) fn schedule_collection(&self) {
-        /// The minimum heap growth between collections. It is small enough that short scripts mostly collect their own
-        /// garbage, and that the heap stays in the CPU cache.
+        /// The minimum heap growth between collections. It is kept small, so that a short script rarely has to collect
+        /// much garbage from earlier scripts, and so that the heap stays in the CPU cache.
         const GROWTH_MIN_BYTES: usize = 256 << 10;
         let used = self.meter.used_bytes();
         let limit = self.meter.limit_bytes.get();

@@ -55,7 +55,7 @@ pub(crate) struct Stack {
     pub globals: Table,
     pub thread: Thread,
     /// The coroutine that resumed this one, and the native call depth at that time. This coroutine can yield only at
-    /// that depth.
+    /// that depth, because a deeper native call is on the Rust stack and cannot be suspended.
     pub resumer: Option<(Thread, usize)>,
 }
 
@@ -122,8 +122,8 @@ impl Stack {
         close_upvalues(&mut self.open, from, upvalues, |position| self.values[position]);
     }
 
-    /// Clears stale values above the top, because the objects they refer to may be about to be freed. Also releases
-    /// excess capacity left by deep recursion.
+    /// Prepares the stack for a garbage collection. Clears the stale values above the top, which the collector does not
+    /// mark and which could therefore become dangling handles. Also releases excess capacity left by deep recursion.
     pub(crate) fn trim(&mut self) {
         let needed = self.top + WINDOW;
         if self.values.len() > needed {

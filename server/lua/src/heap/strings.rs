@@ -78,7 +78,7 @@ impl Deref for StringBytes {
 pub(crate) struct Entry {
     text: StringBytes,
     seeded_hash: u32,
-    /// Computed lazily; 0 until then.
+    /// The hash that Lua tables use, or 0 if it has not been computed yet.
     lua_hash: Cell<u32>,
 }
 

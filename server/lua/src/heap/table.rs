@@ -401,8 +401,8 @@ impl TableData {
         while !is_nil(absent) {
             (present, absent) = (absent, absent * 2);
             if absent > i32::MAX as usize - 2 {
-                // Only a contrived table gets here. Fall back to a linear scan from 1, as Lua 5.1 does, but limit how
-                // far the scan goes.
+                // Doubling has found no nil, which takes a contrived table with keys such as 1, 2, 4, ..., 2^30. Fall
+                // back to a linear scan from 1, as Lua 5.1 does, but limit how far the scan goes.
                 let counted = (1..=CHUNK_LEN).find(|&index| is_nil(index));
                 return counted.map_or_else(|| bisect(CHUNK_LEN, 1 << 53, is_nil), |absent| absent - 1);
             }

@@ -54,7 +54,8 @@ fn unary(lua: &mut Lua, function: impl Fn(f64) -> f64) -> Result<usize> {
 }
 
 fn binary(lua: &mut Lua, function: impl Fn(f64, f64) -> f64) -> Result<usize> {
-    // Check the second argument first, as Redis' compiled C code does, so that the error matches when both are invalid.
+    // Check the second argument first, so that the error matches Redis' when both are invalid. Lua's C code leaves the
+    // order to the C compiler, and Redis builds evaluate right to left.
     let (right, left) = (lua.check_number(2)?, lua.check_number(1)?);
     lua.return_value(function(left, right))
 }

@@ -48,8 +48,8 @@ fn two_numbers(args: &[Cell<Value>]) -> Option<(f64, f64)> {
 }
 
 fn tonumber(args: &[Cell<Value>], strings: &StringInterner, _: &PermanentObjects) -> Option<Value> {
-    /// The maximum string length for this fast path. Longer strings take the slow path, which accounts for the work
-    /// done.
+    /// The maximum string length for this fast path. A fast path does not count its work toward the script's next
+    /// interruption check, so longer strings go through the full function.
     const TEXT_MAX_BYTES: usize = 24;
     let [value] = args else { return None };
     let number = match value.get().as_str() {

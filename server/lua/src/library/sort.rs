@@ -71,7 +71,8 @@ impl Sorter<'_> {
         if last - first <= 2 {
             return Ok(None);
         }
-        // Keep the pivot alive on the stack, because the comparator could remove it from the table.
+        // Push the pivot onto the Lua stack to protect it from garbage collection, because the comparator could remove
+        // it from the table.
         let pivot = self.get(middle);
         self.lua.push(pivot)?;
         self.swap(middle, last - 1)?;

@@ -19,8 +19,8 @@ pub(super) const FUNCTIONS: FunctionList = &[
 
 #[inline]
 pub(super) fn item(lua: &Lua, table: Table, index: i64) -> Value {
-    // The cast also works for a negative index: it wraps to a value beyond the array part, and is converted back to a
-    // signed number for the hash lookup.
+    // The cast is also correct for a negative index. It wraps to a value beyond the table's array part, and
+    // `raw_get_index` converts it back to the negative number before searching the hash part.
     lua.raw_get_index(table, index as usize)
 }
 

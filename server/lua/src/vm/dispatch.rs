@@ -1,6 +1,7 @@
 //! The inner loop of the interpreter.
 //!
-//! It is one long function so that its variables stay in the processor's registers.
+//! It is one long function so that its variables stay in the processor's registers. It handles only the common cases,
+//! and exits to the *slow path* in `Lua::execute` for the rest, such as metamethod calls and type errors.
 
 use crate::Lua;
 use crate::code::{Instruction, LIST_BATCH, Op, Operand, VarargMode, unpack_size};
@@ -71,9 +72,9 @@ impl Lua {
         let (mut closure, mut base, mut pc): (&Closure, _, _) =
             (closure_of!(frame), frame.base as usize, frame.pc as usize);
 
-        // For speed, executed instructions are charged to the meter in bulk. A backward jump charges its distance
-        // immediately. When control leaves a frame, the distance from `entered_at` (the `pc` on entry) to the current
-        // `pc` is charged.
+        // `meter` counts executed instructions to decide when to run the host's poll callback. For speed, they are
+        // counted in bulk. A backward jump charges its distance immediately. When control leaves a frame, the distance
+        // from `entered_at` (the `pc` on entry) to the current `pc` is charged.
         let mut entered_at;
         let exit = 'frame: loop {
             entered_at = pc;

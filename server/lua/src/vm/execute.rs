@@ -1,4 +1,5 @@
-//! The interpreter's outer loop, which runs slow-path instructions and the line hook.
+//! The interpreter's outer loop. It runs the line hook, and the *slow-path* instructions that the inner loop
+//! (`Lua::dispatch`) does not handle.
 
 use super::calls::CallStart;
 use super::dispatch::ExitReason;
@@ -8,7 +9,8 @@ use crate::heap::objects::{Closure, FunctionData};
 use crate::heap::stack::CallerKind;
 use crate::value::{Error, Result, Value};
 
-/// The number of work steps charged to the meter for a slow-path instruction.
+/// The cost of a slow-path instruction, in the work steps that `Meter` counts to decide when to check for an
+/// interruption.
 const SLOW_PATH_STEPS: usize = 8;
 
 impl Lua {
@@ -36,7 +38,9 @@ impl Lua {
                 },
                 ExitReason::PollDue => {
                     if let Err(error) = self.meter.poll() {
-                        // Advance `pc`, so that the error is attributed to the instruction that would have run next.
+                        // Error messages use the line of the instruction at `pc - 1`, which may not have run if `pc`
+                        // was reached by a jump. Advance `pc`, so that the error is attributed to the instruction that
+                        // would have run next.
                         self.stack.frame().pc += 1;
                         return Err(self.fail(error));
                     }

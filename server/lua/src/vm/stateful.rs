@@ -41,7 +41,8 @@ impl Lua {
         false
     }
 
-    /// Whether `code` or a nested function mentions `setfenv`, or assigns to an upvalue marked in `outlives_call`.
+    /// Whether `code` or a nested function mentions `setfenv`, or assigns to a variable that persists between calls.
+    /// `outlives_call[i]` is true if upvalue `i` of `code` is such a variable.
     fn changes_outside(&self, code: &Prototype, outlives_call: &[bool]) -> bool {
         let in_child = |child: &Rc<Prototype>| {
             let outlives = |origin| matches!(origin, UpvalueSource::Upvalue(at) if outlives_call[usize::from(at)]);

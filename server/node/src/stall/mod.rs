@@ -31,14 +31,14 @@ use threads::MAX_IO_THREADS;
 const CHECK_INTERVAL_MS: i64 = 50;
 /// The interval between the bus thread's checks while it is withholding its responses.
 const SILENT_POLL: Duration = Duration::from_millis(20);
-/// The bus thread counts as blocked this long after its last tick. When a slow command blocks the bus thread, this
-/// delay makes the command the older stall, so that it is reported as the cause.
+/// The bus thread counts as blocked this long after its last tick. Of several concurrent stalls, the oldest is reported
+/// as the cause. When a slow command blocks the bus thread too, this delay ensures that the command is reported.
 const BUS_LATE_MS: i64 = 500;
 /// How long a node monitored by Sentinels keeps serving clients during a stall. A cluster node uses the node timeout,
 /// with this value as the minimum.
 const MIN_TIMEOUT_MS: i64 = 1000;
-/// Published messages queue up while the bus thread is not responding. Above this size, clients are paused without
-/// waiting for the timeout.
+/// The limit on queued cluster bus data. While the bus thread is not responding, Pub/Sub messages for other nodes queue
+/// up. Above this size, clients are paused immediately, so that they cannot publish more.
 const UNSENT_MAX_BYTES: u64 = 64 << 20;
 
 pub struct StallDetector {
@@ -93,8 +93,8 @@ impl StallDetector {
         self.service.load()
     }
 
-    /// Records that an IO thread has work to do. Called before the thread takes its lock, so that waiting for another
-    /// thread's exclusive access counts as a stall.
+    /// Records that an IO thread has work to do. Called before the thread takes the lock that lets it run commands, so
+    /// that time spent waiting while another thread has exclusive access to the server counts as a stall.
     #[inline]
     pub fn begin_work(&self, thread: usize) {
         let now_ms = clock::steady_ms();
@@ -217,7 +217,7 @@ impl StallDetector {
 }
 
 /// Whether another node in the shard can take over. A master without a replica must keep responding: being marked as
-/// failed would gain nothing, and would take the other shards down too.
+/// failed would gain nothing, and with `cluster-require-full-coverage`, would take the other shards down too.
 fn can_be_replaced(routing: &Routing) -> bool {
     !routing.myself().is_master
         || routing.nodes.iter().any(|node| node.master == Some(routing.me) && !node.failed)

@@ -1,11 +1,12 @@
 //! A small per-thread cache of blocks freed by eviction, which the thread's next allocations reuse.
 //!
-//! At `maxmemory`, each allocation is matched by a free in a random page. mimalloc would reclaim that page and abandon
-//! it again when full, with several cache misses each time. With this cache, a new value simply takes the evicted
-//! value's block.
+//! At `maxmemory`, each new value evicts an old one, which frees a block in a random mimalloc page. mimalloc detaches
+//! full pages from their threads, so it would reattach that page, fill the free block, and detach the page again, with
+//! several CPU cache misses each time. With this cache, a new value simply takes the evicted value's block.
 //!
-//! Blocks freed for other reasons are not cached. During a mass deletion, reusing them would scatter unmovable
-//! allocations across the emptying pages.
+//! Blocks freed for other reasons are not cached. During a mass deletion, reusing them would put new allocations in
+//! pages that are about to become empty. Any allocation that defragmentation cannot move would then keep its page from
+//! being released.
 
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;

@@ -22,7 +22,8 @@ pub fn is_port_free(port: u16) -> bool {
     can_bind && TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_err()
 }
 
-/// Does nothing. A temporary deployment's cleanup process kills the nodes instead, when its pipe to the parent closes.
+/// Does nothing, because macOS has no parent-death signal. A temporary deployment also runs a cleanup process, which
+/// kills the nodes when its pipe to the parent closes.
 pub fn die_with_parent() -> nix::Result<()> {
     Ok(())
 }

@@ -55,7 +55,8 @@ pub(super) fn admit(
     let is_remote = ip.is_some_and(|ip| !ip.to_canonical().is_loopback());
     let is_open = server.acl.default.rules().needs_no_password;
     if is_open && is_reserved && is_remote {
-        // Refuse remote clients: with no password set, any of them could claim a reserved connection.
+        // Reserved connections are for administrators. With no password set, anyone could claim one, so allow only
+        // local clients.
         return Err(TOO_MANY_CLIENTS);
     }
     if settings.protected_mode && is_open && is_remote {

@@ -125,8 +125,9 @@ impl BusyState {
     }
 }
 
-/// Serves `conn` until this thread can begin a batch again. Used when another thread's slow script took exclusive
-/// access while this thread was holding the connection.
+/// Serves `conn` until this thread can begin a batch again. Used when a slow script on another thread took exclusive
+/// access while this thread had `conn` out of its connection table. The script's thread only serves connections that
+/// are in a table, so this client would otherwise get no replies.
 #[cold]
 pub(super) fn serve_until_script_ends(
     worker: &mut Worker,

@@ -66,8 +66,10 @@ impl<'s> BatchGuard<'s> {
     }
 
     /// Like [`BatchGuard::with_exclusive`], for use while serving a connection. If another thread's slow script takes
-    /// the gate in the meantime, the new batch runs without the lock instead of waiting. The script's thread cannot
-    /// reach the connection that this thread holds, so this thread must keep serving it.
+    /// the gate in the meantime, the new batch runs without the lock instead of waiting.
+    ///
+    /// A slow script's thread answers the clients in all connection tables, mostly with BUSY. But a connection is taken
+    /// out of its table while it is being served, so this thread must stay free to answer that client itself.
     pub(super) fn with_exclusive_for_client<R>(
         &mut self,
         f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
@@ -106,8 +108,9 @@ impl<'s> BatchGuard<'s> {
         conn.session().is(SessionFlags::LIMITED) && !self.batch.is(ServerConditions::BUSY)
     }
 
-    /// Whether a client's output must wait for the invalidation messages caused by its writes. Always false during a
-    /// slow script: the script can delay those messages indefinitely, and SCRIPT KILL must still get through.
+    /// Whether a client's output must wait until the CLIENT TRACKING invalidations caused by its writes have been
+    /// delivered. Always false during a slow script: the script can delay those messages indefinitely, and SCRIPT KILL
+    /// must still get through.
     #[inline]
     pub(super) fn holds_for_receipt(&self, conn: &Conn) -> bool {
         conn.session().awaits_receipt() && !self.server.data.busy().is_any()

@@ -75,7 +75,8 @@ impl PendingHandshakes {
     }
 
     /// Counts a new handshake toward `maxclients-per-address`. Returns `None` if it must be refused. An address at its
-    /// limit is still allowed one handshake at a time, so that the client can read the error.
+    /// limit is still allowed one handshake at a time, because the error that explains the refusal can only be sent
+    /// after the handshake.
     pub(super) fn count(
         &self,
         connections: &ConnectionsByAddress,

@@ -113,7 +113,7 @@ impl InputReader {
     }
 }
 
-/// Whether reading from a client is suspended until its wait ends.
+/// Whether reading from a waiting client, such as one blocked in BLPOP, is suspended until its wait ends.
 #[inline]
 pub(super) fn is_suspended(conn: &Conn) -> bool {
     let has_sent_much = || conn.input().len() >= MOST_WAITING_BYTES;

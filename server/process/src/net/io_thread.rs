@@ -111,13 +111,15 @@ impl IoThread {
 
     /// Runs a batch of commands, then sends the deferred output. `log_end` is the write log offset before the batch.
     fn run_batch(&mut self, guard: &mut BatchGuard<'_>, events: &Events, mail: &mut Vec<Mail>, log_end: u64) {
-        // Do not defer replies under `maxmemory-clients`: the buffered reply could get its client evicted.
+        // If several sockets are ready, collect their replies and send them at the end of the batch. Do not do this
+        // under `maxmemory-clients`: a buffered reply could get its client evicted.
         if guard.batch.settings.client_memory_limit_bytes == 0
             && events.iter().filter(|event| event.token() != WAKER).nth(1).is_some()
         {
             self.worker.outbox.phase = Phase::Collecting;
         }
-        // Record the unfinished long replies now, so that any started in this batch are not continued until the next.
+        // Long replies are written one part per batch. Record the unfinished ones now, so that a reply that starts in
+        // this batch does not also get its second part.
         let unwritten = self.worker.outbox.unwritten();
         let unwritten = (!unwritten.is_empty()).then(|| unwritten.clone());
         self.serve_sockets(guard, events);
@@ -319,8 +321,8 @@ impl IoThread {
             session.end_command(&mut replies.bytes, 0);
         }
         if matches!(wait, WaitCondition::HandedOver) {
-            // Another thread had taken over this client, and is done. Close the connection to tell the client that the
-            // session has ended.
+            // A background thread, such as a slot import, had taken over this connection and is done. Close the
+            // connection to tell the peer that the session has ended.
             session.close_after_reply();
         }
         guard.batch.update_pauses(guard.server);

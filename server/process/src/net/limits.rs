@@ -75,8 +75,9 @@ pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
         || has_lingered(conn, batch.real_ms, is_full)
 }
 
-/// Whether a half-closed connection has waited too long for its last replies. Most such clients have timed out and will
-/// reconnect, so keeping their old connections while a disk hangs would exhaust `maxclients`.
+/// Whether a half-closed connection has waited too long for its last replies. Replies can be held indefinitely, for
+/// example while the AOF's disk hangs. Clients then time out, close their connections and reconnect, so keeping the old
+/// connections would exhaust `maxclients`.
 fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
     if conn.peer_closed() && matches!(conn.wait(), Some(WaitCondition::Delayed | WaitCondition::Search | WaitCondition::Backlog)) {
         return is_full || is_abandoned(conn, now_ms);
@@ -87,9 +88,10 @@ fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
         && (is_full || now_ms - conn.session().last_used_ms() > LINGER_MS)
 }
 
-/// Returns whether a waiting client has closed its side and its remaining commands should be dropped. The commands are
-/// kept during short Balas-specific waits, such as for indexing, because Redis would have run them immediately and
-/// `printf … | nc` relies on that.
+/// Returns whether a waiting client has closed its side and its remaining commands should be dropped.
+///
+/// A client such as `printf … | nc` closes its side right after sending, and still expects its commands to run. They
+/// are therefore kept during short waits that Redis does not have, such as for indexing.
 pub(super) fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
     let idle_ms = now_ms - conn.session().last_used_ms();
     conn.peer_closed()

@@ -185,8 +185,8 @@ impl IoThread {
         });
     }
 
-    /// Like [`IoThread::push`], but the output may contain shared strings, and is held back until the replicas have
-    /// acknowledged the writes up to `ticket`.
+    /// Appends unsolicited output for a client, and holds it back until the replicas have acknowledged the writes up to
+    /// `ticket`. Unlike with [`IoThread::push`], `append` can add reference-counted strings without copying them.
     fn push_to_output(
         &mut self,
         guard: &mut BatchGuard<'_>,

@@ -146,7 +146,8 @@ impl UsageMeter {
         }
         let next = peek(input);
         let is_exempt = next.is_some_and(|(command, _)| is_between_nodes(conn.session(), command));
-        // The exemption covers only this command. The budget check stays due, so the next command is examined here too.
+        // Commands between nodes are exempt from rate limits, but only one command at a time. The budget check stays
+        // due, so the client's next command is examined here too.
         conn.session_mut().switch(ClientMode::BetweenNodes, is_exempt);
         self.work_for(conn.session());
         let is_probe = next.is_some_and(|(command, is_short)| {

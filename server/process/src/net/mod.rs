@@ -3,7 +3,7 @@
 //! ```text
 //!  IoPool                                 starts threads, and lets its Balancer decide how many are in use
 //!  IoThread ─┬─ WaitingClients            the clients that wait, and when to look at them again
-//!            ╰─ Worker ─┬─ Input          reads from sockets
+//!            ╰─ Worker ─┬─ InputReader    reads from sockets
 //!               ▲       ├─ Executor       runs commands
 //!  BusyResponder╯       ├─ Outbox         decides what may be sent, and writes to sockets
 //!  has one of its own   ├─ UsageMeter     counts what users consume

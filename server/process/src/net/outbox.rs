@@ -92,7 +92,8 @@ pub(super) struct Outbox {
     /// Counts the extra capacity that a long reply left in `replies` as temporary memory, so that it does not trigger
     /// key eviction.
     pub spare: MemoryCharge,
-    /// The number of new reply bytes already moved to the connection: everything through the last large string.
+    /// The number of new reply bytes that `insert_strings` has already moved to the connection's output buffer:
+    /// everything up to the end of the last large string.
     string_bytes: usize,
     pub phase: Phase,
     /// Tokens of connections that wait for [`SendCondition::EndOfBatch`].
@@ -105,8 +106,9 @@ pub(super) struct Outbox {
     held: Vec<usize>,
     held_from: u64,
     held_until: u64,
-    /// Set if a held reply depends on log entries from other threads. This batch must then trigger an AOF write,
-    /// because the cron thread does not trigger one for its own entries, such as PINGs to replicas.
+    /// Set if a held reply is waiting for write log entries that its client did not write. This batch must then trigger
+    /// an AOF write even if it appended nothing. The entries may come from the cron thread (PINGs to replicas, for
+    /// example), which does not trigger AOF writes itself.
     awaits_log: bool,
     /// Set if output is waiting for invalidation messages to be sent. Those messages may be in this thread's own
     /// mailbox.

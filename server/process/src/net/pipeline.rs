@@ -22,8 +22,8 @@ pub(super) struct PipelineLimit {
 impl PipelineLimit {
     #[inline]
     pub(super) fn new(conn: &Conn, input_bytes: usize) -> PipelineLimit {
-        // The master's stream has no time limit: the master may have acknowledged these writes, so clients expect to
-        // see them.
+        // On a replica, the master's stream has no time limit. The master may already have acknowledged these writes to
+        // its clients, who then expect to read them here.
         let is_timed = input_bytes > CHECK_BYTES && !conn.is_master();
         let deadline = is_timed.then(|| clock::monotonic() + MAX_TIME);
         PipelineLimit { reply_bytes: 0, deadline, check_at: CHECK_BYTES }

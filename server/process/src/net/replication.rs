@@ -52,7 +52,8 @@ fn handle_stream_error(server: &Server, conn: &mut Conn, kind: ErrorKind, reason
         let is_fatal = server.settings().on_propagation_error == OnPropagationError::Panic;
         assert!(!is_fatal, "This replica panicked sending an error to its master: {reason}");
     } else if kind == ErrorKind::State {
-        // Ignore the error: local writes can cause it, and the operator accepted that by making the replica writable.
+        // Ignore errors that depend on the data, such as WRONGTYPE: local writes can cause them, and the operator
+        // accepted that by making the replica writable.
         return;
     }
     server.replication.stream_failed(conn, reason);

@@ -12,7 +12,8 @@ use store::{CommitStatus, CommitTracker};
 #[derive(Default)]
 pub(super) struct CommitWaiters {
     tokens: BTreeSet<usize>,
-    /// The value of `CommitTracker::version` at the last check.
+    /// The value of `CommitTracker::version` at the last check. While it is unchanged, no held output needs to be
+    /// rechecked.
     version: u64,
     /// The receipts of invalidation messages that are waiting for a commit.
     receipts: VecDeque<(CommitTicket, Receipts)>,

@@ -103,7 +103,8 @@ impl Worker {
             return self.run_kept_input(guard, conn);
         }
         if self.outbox.replies.bytes.capacity() == 0 {
-            // Allocate up front, because growing the buffer later could trigger evictions.
+            // Allocate the reply buffer at its full size. It counts toward `maxmemory`, so growing it later could evict
+            // keys.
             self.outbox.replies.bytes.reserve(REPLIES_BYTES);
         }
         let len = self.input.receive(conn, &self.executor.stats, guard)?;
@@ -341,8 +342,8 @@ impl Worker {
         matches!(outcome, Outcome::Done) || self.continue_command(guard, conn, command, outcome)
     }
 
-    /// Retries a command with the access that it needs, or makes its client wait. The result is the same as for
-    /// [`Self::run_command`].
+    /// Retries a command with the access that it needs, or makes its client wait. Returns false if the command must be
+    /// retried later, in which case its bytes must stay in the input.
     #[inline(never)]
     fn continue_command(
         &mut self,
@@ -388,8 +389,10 @@ impl Worker {
         )
     }
 
-    /// Runs a command that needs exclusive access. `finish` also runs before that access is released, because a replica
-    /// must append every applied command to its replication log before it can switch masters.
+    /// Runs a command that needs exclusive access, which stops all other IO threads.
+    ///
+    /// `finish` also runs before that access is released. On a replica, it appends the applied command to the
+    /// replication log, which must happen before another thread can switch masters.
     #[inline(never)]
     fn execute_exclusively(
         &mut self,
@@ -499,8 +502,9 @@ impl Worker {
                         || !conn.uncommitted().is_empty()
                         || conn.is_master()
                     {
-                        // Refuse the sync: the replication stream would overtake replies to uncommitted writes, or loop
-                        // back to this node's master.
+                        // Refuse the sync if earlier replies are still waiting for replicas to acknowledge their
+                        // writes, because the replication stream would overtake those replies. Also refuse it from this
+                        // node's own master, which would create a loop.
                         conn.close_asap();
                         return;
                     }

@@ -403,7 +403,7 @@ fn open_log(settings: &Settings, purpose: ConfigPurpose) -> std::io::Result<()> 
     }
 }
 
-/// Like [`open_log`], for the audit log.
+/// Checks that the audit log file can be opened for writing.
 fn open_audit_log(settings: &Settings, purpose: ConfigPurpose) -> std::io::Result<()> {
     match settings.audit_log_file.as_str() {
         "" => Ok(()),

@@ -114,12 +114,12 @@ pub fn is_small(settings: &Settings) -> bool {
 /// Makes this node a replica if it was one before its restart. It connects to its master after loading.
 ///
 /// The role must be set before loading. A replica must keep expired keys, because its master may have extended their
-/// TTL in the meantime. Nor may it log their deletion, because its replication offset would then no longer match the
-/// master's stream.
+/// TTL in the meantime. Nor may it append their deletion to the replication log, because its offset would then no
+/// longer match the master's stream.
 ///
-/// Requires: the cluster bus has not started. A master that was replaced while it was down must load its files as a
-/// master and be demoted afterward. Otherwise, the loaded data would not be recognized as an earlier copy of the new
-/// master's dataset.
+/// Requires: the cluster bus has not started, because the bus could demote this node first. A master that was replaced
+/// while it was down must load its files as a master and be demoted afterward. Otherwise, the loaded data would not be
+/// recognized as an earlier copy of the new master's dataset.
 pub fn take_role(server: &Server, settings: &Settings) {
     let mut exclusive = server.gate.enter_exclusive();
     if let Some(cluster) = &server.cluster {

@@ -133,8 +133,8 @@ impl ShutdownAttempt<'_> {
         }
     }
 
-    /// Waits briefly for the initial AOF rewrite, because the shutdown fails while that rewrite is running. Every full
-    /// sync triggers one.
+    /// Waits briefly for the initial AOF rewrite, which runs when the AOF is enabled and after every full sync. The AOF
+    /// is incomplete until that rewrite ends, so the shutdown would be refused.
     fn wait_for_first_aof_base(&self) {
         wait_while(clock::steady_ms() + FIRST_AOF_BASE_MS, || self.server.disk.aof().writes_first_base());
     }
@@ -177,8 +177,8 @@ impl ShutdownAttempt<'_> {
         if !self.how.now && lagging() {
             log::notice("Waiting for replicas before shutting down.");
             self.server.shutdown.set_deadline(Some(deadline_ms));
-            // Do not request ACKs during a failover: the request would extend the log while the failover waits for a
-            // replica to reach its end.
+            // Do not request ACKs during a failover, which waits for a replica to reach the end of the replication log.
+            // The request (REPLCONF GETACK) is itself appended to that log, and would move its end.
             self.server.replication.request_acks_if(|| !self.server.data.holds().has(HoldOwner::Failover));
         }
         wait_while(deadline_ms, || lagging() && !self.server.shutdown.is_aborted());

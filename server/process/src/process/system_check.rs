@@ -93,8 +93,8 @@ fn overcommit_is_on() -> CheckResult {
     check_setting(OVERCOMMIT, |mode| mode == "2", warning)
 }
 
-/// Checks that transparent huge pages are not forced on the process. The server normally opts out, unless `disable-thp`
-/// is off.
+/// Checks that transparent huge pages are not forced on the process. The system setting `always` is acceptable if the
+/// process can opt out, which the server does unless `disable-thp` is off.
 fn huge_pages_are_off() -> CheckResult {
     let warning = "Transparent Huge Pages (THP) are set to 'always', and this process is not allowed to opt \
         out. It can therefore hold more memory than its data needs. Write 'madvise' to \

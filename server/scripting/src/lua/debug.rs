@@ -18,8 +18,8 @@ const DIGITS: usize = 6;
 /// The number of bytes quoted between checks for interruption.
 const QUOTED_PIECE_BYTES: usize = 4096;
 
-/// The interpreter steps charged for inspecting one stack level. Tail calls can create billions of levels, so a stack
-/// walk must be interruptible.
+/// The interpreter steps charged for inspecting one stack level. Charging steps triggers the periodic check for
+/// interruption. A stack walk needs that check: each tail call counts as a level, so there can be billions.
 const STEPS_PER_LEVEL: usize = 100;
 
 /// Calls `f` with the debugging session of the running script, if there is one.

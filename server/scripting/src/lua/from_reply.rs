@@ -92,7 +92,9 @@ impl<'a> Reader<'a> {
             self.lua.charge(4)?;
             let value = self.value()?;
             if value.is_nil() && !std::mem::replace(&mut has_holes, true) {
-                // Rebuild the table without presizing, because `#` on a table with holes depends on how the table grew.
+                // This is the first nil. On a table with holes, the result of `#` depends on how the table grew, and
+                // Redis grows it one element at a time. To get the same result, move the elements read so far to a
+                // table that is sized only for them.
                 let all = table;
                 let so_far = index - 1;
                 table = list_for(self.lua, so_far)?;

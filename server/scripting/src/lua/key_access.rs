@@ -27,8 +27,8 @@ impl KeyAccessScope {
     /// Whether a script running without exclusive access to the keyspace may call a command with these flags. This is a
     /// safety check, which fails only if the analysis was wrong.
     ///
-    /// If `needs_more_slots` is set, the command would lock slots out of order. That could deadlock unless there is
-    /// only one IO thread.
+    /// `needs_more_slots` means that the command uses a hash slot that the script has not locked yet. Locking it now
+    /// would break the lock order, which could deadlock unless there is only one IO thread.
     pub fn allows_call(self, flags: Flags, needs_more_slots: bool, io_threads: usize) -> bool {
         !flags.intersects(UNBOUNDED) && (!needs_more_slots || self >= KeyAccessScope::NamedKeys && io_threads == 1)
     }

@@ -3,9 +3,9 @@
 //! Each thread has two lazily created Lua states: one for scripts and one for functions. A state compiles each script
 //! or library once.
 //!
-//! **Invariant:** every table that exists before a run is read-only, except for those in a function's own library. So
-//! no Lua value carries over between scripts. As in Redis, the cjson settings and the `math.random` seed do carry over,
-//! including to other threads.
+//! **Invariant:** every table that exists before a run is read-only, except for the tables that a function's own
+//! library has created. So no Lua value carries over between scripts. As in Redis, the cjson settings and the
+//! `math.random` seed do carry over, including to other threads.
 
 pub(crate) mod cjson;
 mod debug;

@@ -22,8 +22,8 @@ const REPL_REPLICAS: i32 = 2;
 /// The argument buffer is reused, unless it has grown beyond this size.
 const SPARE_BYTES: usize = 64 << 10;
 
-/// Aggregate replies above this size are copied before conversion to Lua values. Copying ends the borrow of the host,
-/// so that the conversion can be interrupted.
+/// Aggregate replies above this size are copied out of the host's buffer before conversion to Lua values. The check for
+/// interruption needs mutable access to the host, so a conversion cannot be interrupted while it borrows that buffer.
 const BORROWED_REPLY_BYTES: usize = 128 << 10;
 
 /// The number of bytes hashed between checks for interruption.

@@ -96,7 +96,8 @@ pub(super) struct NativeContext {
     pub argv: RefCell<ArgVec>,
     /// The library that is being loaded, if any.
     pub loading: RefCell<Option<PendingLibrary>>,
-    /// Whether a garbage collection is in progress between runs. The poll callback must not abort that collection.
+    /// Whether a garbage collection is in progress between runs. The interpreter calls the poll callback periodically,
+    /// even while collecting. When this is set, the callback only serves other clients and does not abort.
     is_tidying: Cell<bool>,
     memory: RefCell<MemoryCharge>,
 }
@@ -148,8 +149,8 @@ impl State {
         lua.set_memory_limit(MEMORY_MAX_BYTES);
         let polled = shared.clone();
         lua.set_poll(move |used_bytes| {
-            // Keep the Lua memory counter current, so that other threads do not evict keys because of this script's
-            // memory.
+            // Lua memory is subtracted from the usage that is compared with `maxmemory`. Keep its counter current
+            // during a long script, or other threads would mistake the script's allocations for data and evict keys.
             polled.count_memory(used_bytes);
             if polled.loading.borrow().as_ref().is_some_and(PendingLibrary::is_late) {
                 return Err(Error::Interrupted);

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 pub(super) const MAX_DELAY_MS: i64 = 1000;
 /// The maximum random delay for the first candidate after a split vote.
 pub(super) const MAX_RETRY_DELAY_MS: i64 = 200;
-/// The head start given to Sentinels with a smaller ID. It is needed because all Sentinels notice a process exit or a
-/// handover request at the same time.
+/// The head start given to Sentinels with a smaller ID. All Sentinels notice at the same time that a master has exited
+/// or has asked for a coordinated failover, so without it they would all become candidates and split the vote.
 const PRECEDENCE_MS: i64 = 300;
 
 impl Master {
@@ -45,7 +45,8 @@ impl Master {
         let is_candidate = self.failover.as_ref().is_some_and(|failover| failover.stage == Stage::WaitStart);
         let candidate = if is_candidate { shared.my_id.as_str() } else { "*" };
         let has_question = self.server.down.is_down || is_candidate && self.is_coordinated();
-        // Poll rapidly, because the other Sentinels notice a process exit at almost the same time.
+        // If the master has just exited, ask on every tick. The other Sentinels notice the exit at almost the same
+        // time, so an answer of "not down" is likely to change within milliseconds.
         let is_early = !self.is_overdue && self.is_alert(cx.steady_ms);
         let ask_ms = if is_early && (is_candidate || self.failover.is_none()) { 1 } else { cx.timing.ask_ms };
         let epoch = shared.current_epoch.to_string();
@@ -213,9 +214,12 @@ impl Master {
 
     /// Returns whether a failover that found no suitable replica may be retried early.
     ///
-    /// Replacing a master that is merely partitioned loses its writes. If the master may be partitioned, a retry is
-    /// therefore allowed only where Redis Sentinels would not have this server as master either, because they would
-    /// have kept its predecessor or promoted an unsynced replica.
+    /// A master that is merely partitioned may still accept writes, which a failover would lose. An early retry must
+    /// not lose writes that Redis Sentinels would have kept. So if the master may be partitioned, a retry is allowed in
+    /// only two cases:
+    ///
+    /// * An unsynced replica was passed over. Redis Sentinels would already have promoted it.
+    /// * The replica to promote is the previous master. Redis Sentinels, which fail over later, would have kept it.
     fn may_repeat_failover(&self, cx: &Cx<'_>) -> bool {
         let link = &self.server.link;
         let may_be_cut_off =

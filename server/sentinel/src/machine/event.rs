@@ -75,7 +75,8 @@ pub enum LogLevel {
 pub enum LinkPurpose {
     Commands,
     /// The Pub/Sub connection, whose messages are passed to the machine as [`Event::Hello`]. It must always close with
-    /// a TCP reset, even if the process is killed, because a graceful close can make the master pause writes.
+    /// a TCP reset, even if this process is killed. A Balas master that sees a graceful close assumes that a proxy
+    /// closed both ends and that this Sentinel now believes the master has exited, so it may pause writes.
     Subscription,
 }
 

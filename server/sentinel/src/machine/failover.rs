@@ -283,8 +283,8 @@ impl Master {
                 format!("No replica has newer data than {}, so it becomes a master again", self.profile.name);
             cx.out.push(Action::Log { level: LogLevel::Warning, text });
             self.server.send_replicaof(cx, &self.profile, None);
-            // Restart the wrong-role timer. If the server were marked down before its INFO shows the new role, another
-            // failover would begin.
+            // A master that reports itself as a replica for too long is marked down. Restart that timer, so that it
+            // cannot expire and trigger another failover before INFO shows the new role.
             self.server.role_since_ms = cx.steady_ms;
             self.next_election_ms = Some(cx.steady_ms + MAX_RETRY_DELAY_MS);
             self.server.request_info(cx, self.profile.options.command("INFO"));
@@ -427,8 +427,8 @@ impl Master {
             .all(|(_, replica)| is_finished(replica));
         let new_is_down = self.replicas.get(new).is_none_or(|replica| replica.server.down.is_down);
         let timeout_ms = self.profile.options.failover_timeout_ms;
-        // If the new master is also down, finish now. Another failover is needed, and this Sentinel must be able to
-        // vote for the new address.
+        // If the new master is also down, finish now. It needs a failover of its own, and this Sentinel monitors it as
+        // the master only once the current failover has ended.
         let timed_out = new_is_down || cx.steady_ms - failover.stage_since_ms > timeout_ms;
         if !finished && !timed_out {
             return;
@@ -482,8 +482,8 @@ impl Server {
         )
     }
 
-    /// Tells the master to hand over its role. Clients stay paused until [`Self::end_handover`], because their writes would
-    /// only cause errors.
+    /// Tells the master to hand over its role. Clients stay paused until [`Self::end_handover`] disconnects them,
+    /// because their writes would fail with READONLY once this server is a replica.
     fn send_failover(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile, to: &Address) -> bool {
         // The master knows a replica only by the name or address that the replica announces.
         let announced = self.info.replicas.iter().find(|replica| cx.hosts.are_same(replica, to));

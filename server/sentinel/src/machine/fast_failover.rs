@@ -67,7 +67,8 @@ impl Master {
         });
     }
 
-    /// Records the Pub/Sub connection's endpoints as the master sees them. The master omits them if it does not allow a
+    /// Records the Pub/Sub connection's endpoints as the master sees them. A later close is evidence of an exit only if
+    /// they match this Sentinel's view, since a mismatch reveals a proxy. The master omits them if it does not allow a
     /// fast failover.
     pub(super) fn note_link(&mut self, cx: &mut Cx<'_>, endpoints: Option<EndpointsDigest>) {
         self.server.link.set_peers_endpoints(endpoints);
@@ -79,7 +80,7 @@ impl Master {
     }
 
     /// Returns whether the replicas should be polled rapidly, because the master has just disconnected, started, or
-    /// reached the end of its restart grace period.
+    /// used up its grace period (the time for which it keeps its role after a clean shutdown).
     pub(super) fn is_alert(&self, now_ms: i64) -> bool {
         let is_recent =
             |at_ms: Option<i64>| at_ms.is_some_and(|at_ms| (0..ALERT_MS).contains(&(now_ms - at_ms)));

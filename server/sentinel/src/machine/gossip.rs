@@ -21,8 +21,9 @@ impl Machine {
             return;
         }
         if hello.id == self.shared.my_id {
-            // A partial resync can replay hellos from an earlier Sentinel at this address, so remove silent peers with
-            // this address. A peer that keeps sending is kept, because it is a different process behind the same NAT.
+            // This is our own hello, so it shows our announced address. A peer with that address may be an earlier
+            // Sentinel that ran here: hellos are replicated, so a partial resync can replay its old ones. Remove such a
+            // peer once it is silent. A peer that keeps sending is a different process behind the same NAT.
             return self.remove_peers_at(cx, hello, cx.steady_ms - SILENT_HELLOS * cx.timing.hello_ms);
         }
         let [knows_sentinel, knows_master] =

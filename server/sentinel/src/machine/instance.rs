@@ -264,7 +264,8 @@ pub(super) struct Master {
     /// When an operator chose this master with SENTINEL FAILOVER … TO. The other servers are then reconfigured without
     /// the usual delays.
     pub appointed_ms: Option<i64>,
-    /// The failover is waiting for the master to start, and this has been logged.
+    /// Whether a failover is postponed because the whole group is restarting after a planned shutdown, and the master
+    /// has yet to start. Used to log the wait only once.
     pub awaits_start: bool,
     pub sentinels: BTreeMap<SentinelId, PeerOpinion>,
     /// The warning about too many Sentinels has been logged.

@@ -8,8 +8,9 @@ use std::collections::VecDeque;
 
 /// The minimum interval between connection attempts, as in Redis.
 pub(super) const RECONNECT_MS: i64 = 1000;
-/// The retry interval during the first [`QUICK_ATTEMPTS_MS`] after a refused connection. It is short because, until the
-/// Sentinels reconnect, a restarted master either blocks writes or accepts writes that will be lost.
+/// The retry interval during the first [`QUICK_ATTEMPTS_MS`] after a refused connection, which usually means that the
+/// server is restarting. It is short because a restarted master learns only from the Sentinels whether it has been
+/// replaced. Until then, it either blocks writes or accepts writes that may be lost.
 const RECONNECT_AFTER_REFUSAL_MS: i64 = 50;
 const QUICK_ATTEMPTS_MS: i64 = 30_000;
 /// The number of outstanding replies at which periodic commands are suspended.
@@ -83,8 +84,11 @@ pub(super) struct Link {
     /// When an established command connection was last lost.
     pub lost_ms: Option<i64>,
     /// When the Pub/Sub connection closed in a way that indicates that the server process exited. Cleared if the server
-    /// responds again. The Pub/Sub connection is used because the server never has unread data on it; with unread data,
-    /// a killed process's socket would send RST instead of FIN.
+    /// responds again.
+    ///
+    /// Only a FIN counts as evidence, because a firewall can also cause an RST. But when a process dies, the kernel
+    /// sends RST on any socket with unread data. The Pub/Sub connection has none, since nothing is sent after
+    /// SUBSCRIBE.
     pub evidence_ms: Option<i64>,
     /// When a connection was first refused since the last successful one.
     refused_ms: Option<i64>,

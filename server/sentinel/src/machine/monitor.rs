@@ -233,8 +233,9 @@ impl Master {
         let timing = cx.timing;
         let link = self.server.link.subscription_endpoints();
         if let Some(verdict) = self.verdict(cx).filter(|_| link.is_some()) {
-            // The master's reply contains the offset that a replica must reach for a fast failover. Just after the
-            // master starts, poll quickly to learn when it has saved the settings that make a fast failover safe.
+            // The master's reply contains the offset that a replica must reach for a fast failover. The master allows a
+            // fast failover only once it has recorded on disk that it must pause writes after a restart. Just after it
+            // starts, poll quickly to learn when it has done so.
             let is_saving = self.is_alert(cx.steady_ms) && !self.allows_fast_failover;
             let period_ms = if is_saving { QUICK_INFO_MS } else { timing.ping_ms };
             let notice = Notice { verdict, link, ..notice.clone() };

@@ -49,8 +49,9 @@ impl Master {
     /// While the master's role is unconfirmed, returns the longest-lasting reason to wait for another server.
     pub(super) fn awaited_copy(&self, cx: &Cx<'_>) -> Option<WaitReason> {
         let state = self.server.info.watch_state.filter(|state| state.role != RoleState::Settled)?;
-        // If sentinel.conf was regenerated, count a replica as known only once its INFO has arrived: nothing else
-        // reveals whether it used to be a master.
+        // The master reports how many replicas it had before its restart, and any of them may have been promoted since.
+        // If sentinel.conf was regenerated, this Sentinel has no record of past failovers. It then counts a replica as
+        // known only once its INFO has arrived, which shows whether it used to be a master.
         let remembers = self.has_saved_state || self.config_epoch > 0;
         let known = self.replicas.values().filter(|replica| remembers || replica.server.info_ms.is_some());
         let unknown = (known.count() < state.awaited_replicas).then_some(WaitReason::Absent);
@@ -75,8 +76,8 @@ impl Master {
         }
         let may_be_newer = master.may_lack_data || self.has_forgotten_failover(cx);
         if !server.is_current() {
-            // An unreachable server can still be worth waiting for, because every role change briefly disconnects the
-            // Sentinels.
+            // A disconnected server can still be worth waiting for. Sentinels send CLIENT KILL with every role change,
+            // so a healthy server may have only just dropped this Sentinel's connection.
             let may_have_more = may_be_newer && !master.is_stopped_cache || server.info.master_lost_data;
             let may_return =
                 !server.down.is_down || master.awaited_replicas > 0 && self.has_forgotten_failover(cx);
@@ -253,9 +254,13 @@ impl Master {
         self.longest_copy(cx, refuses).or(longer).or(Some(address)).filter(|_| has_compared && !is_open)
     }
 
-    /// Returns the address of the configured master's replication source, if the configured master started as a replica
-    /// and has accepted data from a restarted, unconfirmed master. Any other masters must compare their data with the
-    /// source before it is promoted, because promotion ends all comparisons.
+    /// Returns the address of the server that the configured master replicates from, if:
+    ///
+    /// * the configured master started as a replica, and has accepted that source's data; and
+    /// * the source is a restarted, unconfirmed master.
+    ///
+    /// Any other server running as a master may have newer data than the source. It must compare its data with the
+    /// source's before the source is promoted, because no comparison takes place afterward.
     pub(super) fn restarted_source(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (address, source) = self.followed_by(cx, &self.server)?;
         let is_restarted = source.is_ready() && source.role == Some(Role::Master) && source.is_unconfirmed();

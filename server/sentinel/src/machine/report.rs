@@ -58,8 +58,8 @@ impl Machine {
                     master.note_link(cx, watch_state.link);
                     master.note_run(cx);
                 } else if let Some(known) = &mut server.info.watch_state {
-                    // For a replica, update only the role, because `stream_ended_ms` must stay relative to the time of
-                    // the last INFO.
+                    // For a replica, update only the role. The state's `stream_ended_ms` field is an age, which is
+                    // later subtracted from the arrival time of the last INFO, so it must come from that INFO.
                     known.role = watch_state.role;
                 }
             }
@@ -222,8 +222,9 @@ impl Master {
             self.restarted_source(cx).filter(|source| *source != address && self.failover.is_none()).cloned();
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let server = &mut replica.server;
-        // Only a Balas server may be pointed at an unconfirmed master. Redis and Valkey would sync without comparing
-        // their data first.
+        // If the monitored master is not usable, fall back to `source`: the restarted server that it replicates from.
+        // `source` may have lost data, so only a Balas server may be pointed at it. Balas refuses to sync if its own
+        // data is newer, whereas Redis and Valkey would discard theirs.
         let to = if sane {
             Some(self.profile.address.clone())
         } else {

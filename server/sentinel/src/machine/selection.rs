@@ -60,8 +60,9 @@ impl Master {
         self.profile.options.down_after_ms.saturating_mul(10)
     }
 
-    /// Returns whether a replica is a former master whose successor failed so soon that Redis Sentinels would not yet
-    /// have completed the first failover.
+    /// Returns whether a replica is a former master whose successor failed within about `down-after-milliseconds`.
+    /// Redis Sentinels would not have replaced the former master by then, so it may be promoted again even though it
+    /// never synced from its successor.
     fn was_replaced_early(&self, replica: &Replica) -> bool {
         let limit_ms = self.profile.options.down_after_ms.saturating_add(FAILOVER_MS);
         replica.served_ms.is_some_and(|served_ms| self.server.link.available_ms - served_ms <= limit_ms)

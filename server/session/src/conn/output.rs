@@ -1,5 +1,9 @@
-//! A connection's output buffer. Output can be held back until the writes that it reveals are in the AOF, or are
-//! *committed*: acknowledged by the in-sync replicas. A *ticket* is the write log offset that must be committed first.
+//! A connection's output buffer.
+//!
+//! A reply must not confirm or expose a write that could still be lost. Depending on the configuration, output is
+//! therefore held back until the write is in the AOF, or is *committed*: acknowledged by the in-sync replicas. Both are
+//! tracked as offsets in the write log, the stream that feeds the AOF and replicas. A *ticket* is the offset that must
+//! be committed before a reply can be sent.
 
 use super::{Conn, REPLIES_BYTES};
 use crate::output::REUSED_BYTES_MAX;

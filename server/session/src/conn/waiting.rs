@@ -71,7 +71,8 @@ impl Conn {
         }
     }
 
-    /// Marks the wait as answered. The caller must then post the reply; nothing else can end the wait.
+    /// Marks the wait as answered, for example by CLIENT UNBLOCK. The caller must then send the reply to the client's
+    /// IO thread as `Mail::Unblock`; nothing else can end the wait.
     pub fn answer_wait(&mut self) {
         if let Some(waiting) = &mut self.waiting {
             waiting.wait = WaitCondition::Answered;

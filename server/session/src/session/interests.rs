@@ -71,7 +71,8 @@ impl Session {
         self.subscriptions().is_some_and(|own| own.of(space).contains(name))
     }
 
-    /// Adds a subscription. The session holds one reference to `counter` for as long as it has subscriptions.
+    /// Adds a subscription. The session holds one reference to `counter` for as long as it has subscriptions, so the
+    /// reference count tracks the number of subscribed clients.
     pub fn subscribe(&mut self, space: SubscriptionKind, name: Arc<[u8]>, counter: &Arc<()>) {
         self.flags.insert(SessionFlags::SUBSCRIBED);
         let own = self.subscriptions.get_or_insert_with(|| Box::new(Subscriptions::new(counter.clone())));

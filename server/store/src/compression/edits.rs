@@ -17,8 +17,8 @@ const PLAIN_MS: i64 = 1000;
 /// On a node at its memory limit, the budget is the limit divided by this value, capped at [`MAX_OVERSHOOT_BYTES`].
 const OVERSHOOT_DIVISOR: u64 = 16;
 const MAX_OVERSHOOT_BYTES: u64 = 64 << 20;
-/// The maximum budget, however much memory is free. The cap lets the `compression` thread catch up before writes need
-/// the memory.
+/// The maximum budget, however much memory is free. New writes can use up the free memory quickly, so the backlog must
+/// stay small enough for the `compression` thread to recompress it before they do.
 const MAX_BUDGET_BYTES: u64 = 256 << 20;
 
 fn budget_bytes(limit_bytes: u64, used_bytes: u64) -> u64 {

@@ -74,8 +74,8 @@ struct CompressionState {
     schedule: ReviewSchedule,
     /// The running conversion, and the time spent on it so far.
     conversion: Option<(RecompressionPass, Duration)>,
-    /// Some keys may predate compression. This forces a conversion, because a sample can miss the keys that benefit
-    /// most.
+    /// Some keys may have been stored before compression was enabled. The next review then always starts a conversion,
+    /// because its sample can miss the keys that would benefit most.
     has_unvisited_keys: bool,
     /// The number of consecutive conversion steps that ended with memory usage above the limit.
     steps_over_limit: usize,

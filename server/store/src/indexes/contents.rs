@@ -58,7 +58,8 @@ pub struct IndexContents {
 
 /// The running searches, and the memory that only their snapshots keep alive.
 struct ActiveSearches {
-    /// The [`Index::released_bytes`] and the size of each snapshot.
+    /// For each running search, the index's [`Index::released_bytes`] and its size in bytes when the snapshot was
+    /// taken.
     snapshots: Vec<(u64, usize)>,
     kept: MemoryCharge,
 }
@@ -99,7 +100,7 @@ impl IndexContents {
         }
     }
 
-    /// See [`Index::alter`].
+    /// Switches to a definition that FT.ALTER has extended, keeping the indexed documents. See [`Index::alter`].
     pub(super) fn alter(&self, definition: Arc<Definition>) {
         self.change(|index| index.alter(definition.clone()));
         self.schema.store(definition);
@@ -159,7 +160,8 @@ impl IndexContents {
         queue.len() == 1
     }
 
-    /// Like [`Queue::defer`]. Returns the number of stale keys, or `None` if the change must be pushed.
+    /// Marks a changed key as stale, to be read later, if the queue is full or other keys are already stale. Returns
+    /// the number of stale keys, or `None` if the key was not marked and the caller must queue the change with `push`.
     pub(crate) fn defer(&self, key: &[u8]) -> Option<usize> {
         let mut queue = self.queue.lock();
         queue.defer(key).then(|| {

@@ -1,4 +1,5 @@
-//! Records the keys written while searches are running. A search needs to recheck only these keys against its snapshot.
+//! Records the keys written while searches are running. A search works on a snapshot of the index, so a key that it
+//! finds may have changed since. Only the keys recorded here need to be checked again.
 
 use foldhash::HashSet;
 use keyspace::hash::hash;

@@ -61,8 +61,9 @@ impl LiveIndex {
             self.old_fields = if earlier.scan.lock().is_none() {
                 Some(earlier.definition.field_count())
             } else {
-                // If the scan after a load is unfinished, do not turn it into a `ScanReason::New` scan, because graph
-                // restoration and the readiness check wait for it.
+                // If the earlier index was still scanning after a load, keep treating the scan as `ScanReason::Again`.
+                // Restoring the saved vector graphs and reporting readiness must wait for it, and they ignore `New`
+                // scans.
                 self.is_new &= earlier.is_new;
                 earlier.old_fields
             };

@@ -201,7 +201,8 @@ impl Queue {
         self.stale.contains(key)
     }
 
-    /// See [`StaleKeys::first`].
+    /// Returns a key that was stale as of `mark`, from the first slot at or after `from` that has one and that
+    /// `is_wanted` accepts.
     pub(crate) fn first_stale(
         &self,
         from: usize,

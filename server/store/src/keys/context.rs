@@ -42,7 +42,7 @@ impl Keys<'_> {
         self.effects.logged
     }
 
-    /// Like [`Effects::rewrite`], in the selected database.
+    /// Propagates `args` to the AOF and replicas instead of the current command. Can be called several times.
     #[inline]
     pub fn rewrite(&mut self, args: &[&[u8]]) {
         self.effects.rewrite(self.db, args);
@@ -54,7 +54,7 @@ impl Keys<'_> {
         self.effects.rewrite_from(self.db, (0..head.len() + tail.len()).map(arg));
     }
 
-    /// Like [`Effects::also`], in the selected database.
+    /// Propagates the additional command `args` to the AOF and replicas, ahead of the current command.
     #[inline]
     pub fn log_also(&mut self, args: &[&[u8]]) {
         self.effects.also(self.db, args);

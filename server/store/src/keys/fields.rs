@@ -36,7 +36,8 @@ impl Keys<'_> {
         ChangedFields { count: 0, names: self.rules.notify.names_fields().then(Vec::new) }
     }
 
-    /// Like [`Keys::changed_by`], for fields of a hash.
+    /// Counts `changes` changes to the hash at `key`, and publishes `event` for the fields in `names`. Zero changes is
+    /// equivalent to [`Keys::unchanged`].
     #[inline]
     pub fn changed_fields<'f>(
         &mut self,
@@ -52,7 +53,8 @@ impl Keys<'_> {
         self.field_event(event, key, names);
     }
 
-    /// Like [`Keys::event`], for fields of a hash.
+    /// Publishes a keyspace notification for a hash, and any enabled subkey notifications, which list the fields in
+    /// `names`.
     #[inline]
     pub fn field_event<'f>(&mut self, event: &str, key: &[u8], names: impl IntoIterator<Item = &'f [u8]>) {
         if self.rules.notify.contains(EventClasses::HASH) {

@@ -1,4 +1,7 @@
 //! The slot locks held by a command.
+//!
+//! A *place* is a (database, slot) pair. Places are locked in ascending order to prevent deadlocks. A command with
+//! *exclusive access* runs while all other commands are stopped, so it can lock slots on demand, in any order.
 
 use super::slot_index::SlotIndex;
 use crate::{Dataset, Keys};
@@ -165,7 +168,8 @@ impl<'a> MultiSlotGuards<'a> {
         }
     }
 
-    /// See [`SlotGuards::of`].
+    /// Returns the guard for `key`'s slot in database `db`. If `on_demand` is `Some(writes)`, locks the slot if
+    /// necessary.
     #[inline]
     fn of(
         &mut self,
@@ -285,7 +289,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Unlocks all slots, after recording the changes in them.
+    /// Reports the pending key changes to observers such as WATCH, then unlocks all slots.
     pub fn unlock(&mut self) {
         self.record_changes();
         self.is_unbounded |= self.is_any_locked();
@@ -312,7 +316,8 @@ impl<'a> Keys<'a> {
             let locked = if self.is_exclusive { Some(db.lock(place.1)) } else { db.try_lock(place.1) };
             let Some(mut guard) = locked else {
                 self.unlock();
-                // Retry until any slow script releases the slots, because a blocked client must not get a BUSY error.
+                // Retry until any slow script releases the slots. This path serves clients blocked in commands such as
+                // BLMOVE, which must not get a BUSY error.
                 while self.lock_many(&mut places.to_vec()).is_err() {}
                 return false;
             };

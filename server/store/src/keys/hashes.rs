@@ -11,7 +11,7 @@ use keyspace::types::set::{LiveMembers, SetValue};
 use keyspace::{Entry, Ref, ExpiringFieldsMut};
 use protocol::ReplyError;
 
-/// The maximum number of expired fields that a lookup on a master removes one by one.
+/// A lookup on a master removes all of a value's expired fields if there are at most this many.
 const FEW_FIELDS: usize = 32;
 
 /// A read-only view of a hash that hides expired fields.
@@ -47,22 +47,22 @@ impl Keys<'_> {
         if self.rules.ignores_expiry { i64::MIN } else { self.rules.now_ms }
     }
 
-    /// Like [`Keys::typed`], for a hash.
+    /// Returns the hash at `key` for reading, with its expired fields hidden.
     #[inline]
     pub fn hash(&mut self, key: &[u8]) -> Result<Option<VisibleHash<'_>>, ReplyError> {
         let now_ms = self.hides_before_ms();
         Ok(self.typed(key)?.map(|hash| VisibleHash { hash, now_ms }))
     }
 
-    /// Like [`Keys::typed`], for a set.
+    /// Returns the set at `key` for reading, with its expired members hidden.
     #[inline]
     pub fn set(&mut self, key: &[u8]) -> Result<Option<VisibleSet<'_>>, ReplyError> {
         let now_ms = self.hides_before_ms();
         Ok(self.typed(key)?.map(|set| VisibleSet { set, now_ms }))
     }
 
-    /// Like [`Keys::typed_mut`], for a hash or set. The caller may access only the fields listed in `names`, because
-    /// other fields may have expired.
+    /// Returns the hash or set at `key` for writing, after removing any expired fields among `names`. The caller may
+    /// access only those fields, because others may have expired but still be present.
     #[inline]
     pub fn timed_mut<'k, 'n, T: ExpiringFields>(
         &'k mut self,
@@ -93,7 +93,7 @@ impl Keys<'_> {
         }
     }
 
-    /// Like [`Keys::expire_fields`], for a write that visits all fields.
+    /// Removes all expired fields of `key`. A write whose result depends on every field must call this first.
     pub fn expire_all_fields(&mut self, key: &[u8]) {
         const PER_COMMAND: usize = 1024;
         let now_ms = self.hides_before_ms();
@@ -125,7 +125,8 @@ impl Keys<'_> {
         self.data.remove_expired_fields(slot, key, overdue, self.effects);
     }
 
-    /// Like [`Keys::check_expiry`], for a hash with expired fields. Returns false if all its fields have expired.
+    /// Applies lazy expiry to a hash or set that has expired fields. Returns false if all its fields have expired, in
+    /// which case the key counts as missing.
     #[cold]
     pub(super) fn check_field_expiry(&mut self, key: &[u8]) -> bool {
         let rules = self.rules;
@@ -137,7 +138,8 @@ impl Keys<'_> {
             let overdue = hash.overdue(rules.now_ms, FEW_FIELDS);
             self.data.remove_expired_fields(slot, key, overdue, self.effects);
         } else if rules.removes_expired && rules.writes && !has_others {
-            // Delete the whole key and log the deletion: this write treats the key as missing, so replicas must too.
+            // Delete the whole key and propagate the deletion: this write treats the key as missing, so replicas must
+            // too.
             self.data.remove_expired_hash(slot, key, self.effects);
         }
         has_others

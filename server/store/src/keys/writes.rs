@@ -1,7 +1,10 @@
 //! Tracks which keys a command has changed.
 //!
-//! Write access to a key counts as a change unless the handler fails or calls [`Keys::unchanged`], so a handler cannot
-//! forget to report a change. The changes are [recorded](crate::changes) when the command ends or unlocks its slots.
+//! Write access to a key is treated as a change unless the handler fails or calls [`Keys::unchanged`], so a handler
+//! cannot forget to report a change. When the command ends or unlocks its slots, the changes are
+//! [recorded](crate::changes): reported to observers such as WATCH, client-side caching and blocked clients.
+//!
+//! A handler also *counts* its changes, which adds them to `Effects::dirty`, the equivalent of Redis' `server.dirty`.
 
 use super::Keys;
 use crate::changes::KeyspaceChange;

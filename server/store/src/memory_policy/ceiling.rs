@@ -11,8 +11,8 @@
 const FULL_PERCENT: u64 = 90;
 pub(crate) const OVERFULL_PERCENT: u64 = 94;
 pub(super) const TIGHT_PERCENT: u64 = 85;
-/// The average page utilization under steady eviction, given that the allocator reuses a page once an eighth of it is
-/// free.
+/// The average page utilization under steady eviction. The allocator reuses a page once an eighth of it is free, so
+/// utilization cycles between 87.5% and 100%.
 const STEADY_FILL_PERCENT: u64 = 94;
 /// The percentage of the limit that is always available to keys, regardless of other usage.
 const MIN_ROOM_PERCENT: u64 = 25;
@@ -72,9 +72,10 @@ impl CgroupMemory {
 
     /// Returns the ceiling for `used_bytes`. `last_bytes` is the previous ceiling.
     ///
-    /// `overfull_used_bytes` is the value of `used_bytes` when the cgroup became overfull. Using it as the baseline
-    /// keeps the same excess from being evicted repeatedly, since resident memory falls only after a defragmentation
-    /// pass.
+    /// `overfull_used_bytes` is the value of `used_bytes` when the cgroup became overfull. Eviction lowers `used_bytes`
+    /// immediately, but resident memory falls only after defragmentation. Subtracting the resident excess from the
+    /// current `used_bytes` would therefore evict more keys on every call, so it is subtracted from this fixed baseline
+    /// instead.
     pub(super) fn ceiling_bytes(&self, last_bytes: u64, overfull_used_bytes: Option<u64>) -> u64 {
         let room = self.room_bytes(FULL_PERCENT);
         let with_gaps = self.used_bytes.min(self.resident_bytes) / STEADY_FILL_PERCENT * 100;
@@ -84,8 +85,8 @@ impl CgroupMemory {
         let wanted = overfull_used_bytes
             .map_or(kept.max(self.used_bytes + growth), |bytes| bytes + growth)
             .saturating_sub(excess);
-        // Commands overshoot the ceiling slightly. Cap the result, so that repeated overshoots cannot ratchet the
-        // ceiling up.
+        // `wanted` is based on the current usage, which commands push slightly above the previous ceiling. Cap the
+        // result, so that repeated overshoots cannot ratchet the ceiling up.
         let most =
             percent_of(room, STEADY_FILL_PERCENT) + self.used_bytes.saturating_sub(self.resident_bytes);
         wanted.min(most).max(percent_of(room, FLOOR_PERCENT))

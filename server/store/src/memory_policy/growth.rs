@@ -1,4 +1,5 @@
-//! Bounds the growth of resident memory in a container, even if the next sample or a defragmentation pass is late.
+//! Computes the resident size at which writes pause in a container. Commands check this limit themselves, so it holds
+//! even if the `memory` thread is late with its next measurement or with defragmentation.
 
 use super::ceiling::percent_of;
 use super::{CgroupLimit, Plan, Sample, URGENT_PERCENT};
@@ -7,8 +8,8 @@ use super::{CgroupLimit, Plan, Sample, URGENT_PERCENT};
 const FREE_GROWTH_PERCENT: u64 = 95;
 /// Above `FREE_GROWTH_PERCENT`, writes may use `1 / ROOM_FRACTION` of the remaining memory.
 const ROOM_FRACTION: u64 = 4;
-/// The limit is recomputed after this time, so that paused writes can resume even if unused memory is still being
-/// released.
+/// How long the limit stays frozen while unused memory is being released. After this time it is recomputed from the
+/// current resident size, so that paused writes can resume.
 const MAX_WAIT_MS: i64 = 2000;
 
 #[derive(Default)]

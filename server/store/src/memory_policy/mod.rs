@@ -132,7 +132,7 @@ impl Sample {
     }
 
     /// Returns the pressure in the fullest cgroup. Work in progress can raise the pressure to `Tight` at most, because
-    /// `Overfull` would block commands.
+    /// `Overfull` would make commands wait for defragmentation, which cannot free that memory.
     fn container_pressure(&self) -> Pressure {
         let pressure = |group: CgroupMemory| {
             let with_work = CgroupMemory { fixed_bytes: group.fixed_bytes + self.work_bytes(), ..group };
@@ -279,7 +279,8 @@ impl Policy {
             PassState::None if !is_due => return may_begin && settings.defrag_always,
             PassState::None if self.schedule.begin(usage, pressure, settings) => return true,
             PassState::None => {}
-            // Reset the baseline, so that more keys are evicted if the container is still too full.
+            // The pass has released the memory of the keys evicted so far. If the container is still overfull, more
+            // must be evicted, so let the next ceiling be computed from the current usage.
             PassState::Complete => self.overfull_used_bytes = None,
         }
         self.schedule.note_end(usage, sample.now_ms);
@@ -298,8 +299,9 @@ impl Policy {
             .map(|group| group.ceiling_bytes(self.key_ceiling_bytes, self.overfull_used_bytes))
             .min();
         self.key_ceiling_bytes = for_keys.unwrap_or(0);
-        // Under pressure, keep the ceiling even if `maxmemory` is lower, because commands can write faster than they
-        // evict.
+        // A lower `maxmemory` normally makes the ceiling redundant. Under pressure, keep the ceiling anyway: commands
+        // can write faster than they evict for `maxmemory`, and they spend longer evicting once usage exceeds the
+        // ceiling.
         plan.ceiling_bytes = for_keys.map(|bytes| bytes + sample.buffer_bytes).filter(|&bytes| {
             may_evict && (pressure > Pressure::Low || !(1..=bytes).contains(&settings.maxmemory_bytes))
         });
@@ -307,7 +309,8 @@ impl Policy {
         plan.exceeds_maxmemory = sample
             .measured_bytes
             .map(|bytes| crate::exceeds(bytes.min(counted_bytes), settings.maxmemory_bytes));
-        // Evict in the background: commands may have mistaken the excess for snapshot memory and skipped eviction.
+        // During a snapshot, commands may skip eviction, because an excess over `maxmemory` could be memory that the
+        // snapshot retains. If a measurement shows that the excess is real, catch up in the background.
         let is_overdue = plan.exceeds_maxmemory == Some(true) && may_evict && sample.snapshot_bytes.is_some();
         plan.evicts_while_idle = exceeds_ceiling || sample.is_eviction_unfinished || is_overdue;
         if exceeds_ceiling
@@ -320,7 +323,8 @@ impl Policy {
 }
 
 fn interval(sample: &Sample, is_near: bool, settings: &Settings) -> Duration {
-    // Sample often while evicting, because any command interrupts the `memory` thread's eviction until the next sample.
+    // The `memory` thread evicts only while no commands run. Once a command interrupts it, it does not resume until the
+    // next sample, so sample often.
     let is_evicting = sample.is_eviction_unfinished && sample.at_limit == MemoryLimitAction::Evict;
     // Also sample often during a snapshot. Its memory can grow while writes are paused, or with the first write of a
     // burst.
@@ -332,7 +336,8 @@ fn interval(sample: &Sample, is_near: bool, settings: &Settings) -> Duration {
     {
         BUSY_INTERVAL
     } else if sample.is_written && settings.defrag_always {
-        // With few keys, passes are short, so the CPU share sets how often they start.
+        // With `active-defrag-always`, each pass starts at a sample. A pass over a few keys ends almost immediately, so
+        // apply the configured CPU share by scaling the sampling interval.
         (BUSY_INTERVAL * 100 / settings.defrag_cpu_max_percent).min(IDLE_INTERVAL)
     } else {
         IDLE_INTERVAL

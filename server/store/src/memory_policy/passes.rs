@@ -37,7 +37,8 @@ pub struct DefragAssist {
     pub at_most_ms: u64,
 }
 
-/// At this rate, a pass completes before a sixteenth of the keys have been evicted.
+/// The work that commands contribute unless the container is overfull. At this rate, a pass completes before a
+/// sixteenth of the keys have been evicted.
 const USUAL_HELP: DefragAssist = DefragAssist { visits_per_eviction: 16, at_most_ms: 1 };
 /// In an overfull container, commands do so much of the work that clients effectively wait for the pass to finish.
 const OVERFULL_HELP: DefragAssist = DefragAssist { visits_per_eviction: 256, at_most_ms: 64 };
@@ -162,7 +163,8 @@ impl DefragSchedule {
 
     /// Must be called when a pass has ended, and its free pages have been returned.
     pub(super) fn note_end(&mut self, usage: MemoryUsage, now_ms: i64) {
-        // Any increase in waste came from commands, so it counts as new rather than leftover.
+        // If waste grew during the pass, concurrent commands caused the increase. Exclude it from the leftover waste,
+        // so that it can trigger another pass without the backoff.
         self.left_percent = usage.waste_percent().min(self.before.waste_percent());
         self.retry_at_ms = now_ms + self.retry_delay_ms;
     }

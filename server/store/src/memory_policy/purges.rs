@@ -40,11 +40,12 @@ impl PurgeSchedule {
         let &Sample { used_bytes, resident_bytes, is_purging, now_ms, .. } = sample;
         let free_bytes = resident_bytes.saturating_sub(used_bytes);
         if std::mem::replace(&mut self.was_purging, is_purging) || is_purging {
-            // Do not count memory freed since the purge began as unreleasable: the purge may just have missed it.
+            // A purge is running or has just ended, so estimate how much free memory it cannot release. Exclude memory
+            // freed since the purge began, which a later purge may well release.
             let (used_before, free_before) = self.before_purge;
             let left_bytes = resident_bytes.saturating_sub(used_bytes.max(used_before)).min(free_before);
-            // If usage has grown, count nothing as unreleasable: the purge may have missed the blocks freed by
-            // reallocating a large string.
+            // Growing usage can hide frees from that estimate: extending a large string reallocates it, and frees the
+            // old block. In that case, count nothing as unreleasable.
             let has_grown = used_bytes > used_before + MIN_BYTES.max(used_bytes / MIN_FRACTION);
             self.fixed_bytes = if has_grown { 0 } else { left_bytes };
             self.large_since_ms = None;

@@ -12,8 +12,8 @@ use config::Settings;
 const MIN_ROOM_PERCENT: u64 = 2;
 /// The lower bound on the configured snapshot limit, because a snapshot needs buffers even if no key changes.
 const MIN_SNAPSHOT_BYTES: u64 = 1 << 20;
-/// If `maxmemory` is set, a bus link may queue up to `maxmemory` or this many bytes, whichever is larger. Redis would
-/// have evicted every key by the time a queue grew that large.
+/// If `maxmemory` is set, a bus link may queue up to `maxmemory` or this many bytes, whichever is larger. This is
+/// generous compared with Redis, which counts the queues toward `maxmemory` and would have evicted every key by then.
 const MIN_LINK_BYTES: u64 = 256 << 20;
 /// Above this percentage of a memory limit, an oversized snapshot is aborted without waiting for it to drain.
 const CRITICAL_PERCENT: u64 = 97;
@@ -28,8 +28,9 @@ const MAX_WAIT_FOR_TOOL_MS: i64 = 800;
 pub(super) struct WorkLimits {
     /// When the current stall began. During a stall, the snapshot is over its limit and no writes get through.
     stalled_since_ms: Option<i64>,
-    /// The size to which the snapshot must shrink before paused writes resume. This target must not drop during the
-    /// wait, even if the memory that the snapshot frees stays resident.
+    /// The size to which the snapshot must shrink before paused writes resume. Memory that the snapshot frees may stay
+    /// resident, and then looks like other usage. A recomputed limit would fall as fast as the snapshot shrinks, so
+    /// this value serves as its lower bound during the wait.
     awaited_bytes: Option<u64>,
 }
 

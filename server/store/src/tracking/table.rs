@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use threads::SoleAccess;
 
-/// The number of excess keys that each command untracks after the limit is lowered, on top of one for each key that the
-/// command added.
+/// How many extra keys each command untracks, on top of one for each key that it added. This shrinks the table
+/// gradually after `tracking-table-max-keys` is lowered.
 const COMMAND_EXTRA_KEYS: usize = 100;
 /// The number of excess keys that each background step untracks after the limit is lowered.
 const BACKGROUND_KEYS: usize = 10_000;
@@ -171,7 +171,8 @@ impl Tracking {
             || table.pruning.lock().is_some()
     }
 
-    /// Spends up to `budget` pruning clients that have stopped tracking, then trims the table like [`Tracking::trim`].
+    /// Spends up to `budget` pruning clients that have stopped tracking, then trims the table toward `max_keys`.
+    /// Returns invalidations for the trimmed keys.
     pub fn tidy(&self, keyspace: &Keyspace, max_keys: usize, budget: Duration) -> Invalidations {
         let started = clock::monotonic();
         while self.prune(keyspace) && started.elapsed() < budget {}

@@ -26,7 +26,8 @@ const POLLERS_MAX: usize = 8;
 /// with any password, so one user could otherwise occupy all pollers.
 const POLLERS_PER_USER_MAX: usize = 3;
 /// The minimum idle time before a poller can be replaced by another one for the same user. This lets an open tab keep
-/// its poller, and limits password guessing against other nodes.
+/// its poller. It also limits password guessing: a `nopass` user can log in here with any password, which the new
+/// poller then tries on the other nodes.
 const KEPT_MS: i64 = 5000;
 /// A poller's connections are closed after this long without a request.
 const IDLE_MS_MAX: i64 = 20_000;
@@ -59,8 +60,8 @@ impl PollerConfig {
         user: &User,
         login: Option<Login>,
     ) -> Result<PollerConfig, Error> {
-        // Use the same transport as inter-node connections, because that determines which ports the other nodes
-        // announce.
+        // The poller uses one transport for all nodes. Choose TLS if the nodes use it among themselves, because the
+        // ports that they announce are then TLS ports.
         let uses_tls = settings.tls.port != 0 && (settings.port == 0 || settings.tls.connects_to_others());
         let port = if uses_tls { settings.tls.port } else { settings.port };
         if port == 0 {
@@ -95,8 +96,8 @@ impl PollerConfig {
     }
 
     fn auth(&self) -> Auth {
-        // Always send AUTH over TLS. Otherwise, the connection could be authenticated as the user named in this node's
-        // certificate.
+        // Over TLS, send AUTH even without a password. The poller presents this node's certificate, so
+        // `tls-auth-clients-user` could otherwise log it in as the user named there, rather than as the dashboard user.
         let needs_auth = self.password.is_some() || self.tls.is_some();
         Auth {
             user: needs_auth.then(|| self.user.to_vec()),

@@ -55,7 +55,8 @@ impl Measurement {
         let thread = self.threads.clone();
         let spawned = std::thread::Builder::new().name("http-memory".into()).spawn(move || {
             let _thread = thread;
-            // Account for these allocations like those of a running search, so that they do not cause evictions.
+            // Charge these allocations to the account for search queries, which does not count toward `maxmemory`, so
+            // that measuring does not cause evictions.
             let outcome = memory::as_search(|| measure(&overview, &auth, is_full, &shared));
             let _ = publish(&shared, outcome);
         });

@@ -14,8 +14,8 @@ pub(super) fn load(nodes: &TargetNodes, code: &[u8]) -> Result<Stage, Error> {
     let mut stage = Stage::new(format!("Load {}", SetupCategory::Library.naming(&[name])), &[], None, []);
     let (masters, replicas): (Vec<_>, Vec<_>) =
         nodes.chosen().partition(|(_, node)| node.role == Role::Master);
-    // Count the masters that have yet to load the library. While any remain, a missing library is an error rather than
-    // replication lag to wait out.
+    // The steps run on the masters first, so this count is nonzero exactly while a master is being checked. A master
+    // must list the library right after FUNCTION LOAD, whereas a replica is polled until it has replicated the library.
     let masters_left = Rc::new(Cell::new(masters.len()));
     let digest = digest(code);
     for (at, node) in masters.into_iter().chain(replicas) {

@@ -53,8 +53,8 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
         // Log in with the new password, because an earlier run may have removed the old one from some nodes.
         let auth = if args.target.sentinels { &mut logins.sentinels } else { &mut logins.servers };
         passwords::log_in_with(auth, args.name.as_bytes(), &input);
-        // If no Sentinel credentials were given, use the new password there too. They are tried on the seed node before
-        // we know whether it is a Sentinel.
+        // The node named on the command line may or may not be a Sentinel, so the Sentinel credentials are tried on it
+        // too. If none were given, make them use the new password as well.
         if logins.sentinels.command().is_none() {
             passwords::log_in_with(&mut logins.sentinels, args.name.as_bytes(), &input);
         }
@@ -103,8 +103,8 @@ fn read_secret(file: &Path, what: &str) -> Result<Vec<u8>, Error> {
     secret_in(&bytes, what)
 }
 
-/// Extracts the secret from a file's contents. Rejects ambiguous text, such as invisible characters, because a wrong
-/// guess would lock clients out.
+/// Extracts the secret from a file's contents. Rejects surrounding spaces and invisible characters: it is unclear
+/// whether they belong to the secret, and a wrong guess would lock clients out.
 fn secret_in(file: &[u8], what: &str) -> Result<Vec<u8>, Error> {
     let refusal = |problem: &str| Error::Usage(format!("the {what} {problem}"));
     let text = text_file::content(file).map_err(|error| refusal(&format!("cannot be read: {error}")))?;

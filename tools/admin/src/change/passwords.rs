@@ -15,8 +15,8 @@ use survey::setup::rules::{self, DEFAULT_USER};
 use survey::setup::{Command, SetupCategory, command};
 use survey::{Error, Interrupt};
 
-/// Makes `auth` use `password` if `auth` logs in as user `name`, unless it may rely on a TLS client certificate.
-/// Sending a password is harmless on nodes that require none.
+/// Sets `password` in `auth` if `auth` logs in as user `name`. Sending a password is harmless on nodes that require
+/// none. A TLS connection without credentials is left unchanged, because its client certificate may identify the user.
 pub(super) fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
     let may_use_certificate = auth.command().is_none() && auth.socket.tls.is_some();
     if !may_use_certificate && auth.user.as_deref().unwrap_or(DEFAULT_USER) == name {
@@ -86,8 +86,8 @@ pub(super) fn keep(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Resu
             "{error}. Its connections to other nodes may need the old password, so nothing has changed"
         )));
     }
-    // If the user had no password, Sentinels can authenticate only once the servers require one, so switch the links
-    // again after the servers have changed.
+    // Switching the links makes the Sentinels reconnect, but they can authenticate with the new password only once the
+    // servers require one. If the user had no password, switch the links again after the servers have changed.
     let is_first =
         nodes.chosen().any(|(_, node)| node.user(name).is_some_and(|old| rules::has(old, b"nopass")));
     let again = if is_first && has_sentinels { switch_links(nodes, name, password, &holders)? } else { None };
@@ -181,7 +181,8 @@ fn sentinel_step(
     is_caller: bool,
 ) -> Result<Option<Step>, Error> {
     let (mut masters, mut changes) = (Vec::new(), Vec::<(String, Command)>::new());
-    // If a server is unreachable, the run stops before this stage, so skip the lookups that need the servers.
+    // `user_for_master` connects to a server, so skip it if any server is unreachable. The incomplete step is never
+    // applied, because an unreachable server makes the command fail before this stage.
     let has_all_servers = nodes.absent.iter().all(|(_, is_sentinel)| *is_sentinel);
     for master in nodes.masters.clone() {
         if has_all_servers && user_for_master(nodes, at, &master)?.as_deref() == Some(name) {

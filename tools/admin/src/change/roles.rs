@@ -75,7 +75,8 @@ fn members(node: &Node, role: &str) -> Vec<String> {
 struct TrialRole<'a> {
     role: &'a str,
     wanted: &'a [u8],
-    /// The temporary name. It ends with the real name, so that the node validates that too.
+    /// The temporary name. It ends with the real name, so that the trial fails if the real name contains invalid
+    /// characters.
     temporary: String,
 }
 

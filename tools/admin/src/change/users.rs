@@ -248,7 +248,8 @@ impl DependentClient {
     }
 }
 
-/// Pipelines the commands, so that the node runs all of them even if this process exits.
+/// Sends all commands before reading any reply. The last commands often delete a temporary user or role, and must run
+/// even if this process is killed.
 fn send_pipelined(node: &mut Node, commands: &[Command]) -> Result<Vec<Value>, Error> {
     let mut bytes = Vec::new();
     commands.iter().for_each(|command| write_command(&mut bytes, command.iter().map(Vec::as_slice)));

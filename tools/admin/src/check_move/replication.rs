@@ -33,7 +33,7 @@ pub(super) fn inspect(
     let allowed = Vec::from_iter(allowed.map(|&(name, _)| name));
     let masteruser = if masteruser.is_empty() { "default" } else { masteruser };
     match allowed[..] {
-        // An empty list means that ACL LIST was rejected, which has already been reported.
+        // If `users` is empty, ACL LIST was rejected, which has already been reported.
         _ if users.is_empty() || allowed.contains(&masteruser) => {}
         [] => report.add(Severity::Blocker, format!("no user may run PSYNC and REPLCONF, {CONSEQUENCE}")),
         _ => {

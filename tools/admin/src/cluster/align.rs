@@ -39,7 +39,8 @@ struct SettingChange {
 /// The name of the [`SettingChange`] that sets `masteruser` and `masterauth`.
 const LINK: &[u8] = b"masterauth";
 
-/// Directives whose values have several spellings, so the reported value may not change after CONFIG SET.
+/// Directives whose values have several equivalent spellings. Two nodes may report the same setting differently, so an
+/// unchanged value after CONFIG SET does not mean that the command failed.
 const SPELLED_FREELY: [&[u8]; 4] =
     [b"maxmemory", b"maxmemory-clients", b"client-output-buffer-limit", b"notify-keyspace-events"];
 
@@ -47,8 +48,8 @@ impl SettingsCopyPlan {
     /// Plans to copy the settings that most nodes share to the member at index `new`, unless `keeps_own` is set. Adds a
     /// warning for each setting that is not copied.
     ///
-    /// No node is changed, but the [planned](Member::planned) directives are recorded, because slot planning depends on
-    /// them.
+    /// No node is changed. However, the directives to copy are recorded in [`Member::planned`], so that slot moves are
+    /// planned with the node's future settings, such as its `maxmemory`.
     pub(super) fn plan(
         cluster: &mut Cluster,
         new: usize,
@@ -197,8 +198,8 @@ pub(super) fn require_kept(member: &mut Member, before: &NodeSetup) -> Result<()
     let address = member.node.address.clone();
     let after = NodeSetup::of(&mut member.client)?;
     let mut gaps = alignment::gaps(&after, &[(&address, before)]);
-    // If the node can report unsaved changes, its directives were already verified as saved. Any difference is then a
-    // deliberate edit of its config file, so do not revert it.
+    // If the node can report unsaved changes, `require_saved` confirmed before the restart that there were none. A
+    // directive that differs now was therefore edited in the config file on purpose, so do not revert it.
     gaps.retain(|gap| gap.topic != SetupCategory::Directive || !before.tells_unsaved());
     let mut repairs = Vec::from_iter(gaps.iter().map(|gap| (gap.describe(), gap.command())));
     if !before.tells_unsaved() {

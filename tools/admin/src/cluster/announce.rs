@@ -26,7 +26,8 @@ pub(super) fn run(args: &AnnounceArgs, interrupt: &Interrupt) -> Result<(), Erro
     }
     let ports = mapped_ports(&dir, &args.ports)?;
     let auth = dir.auth()?;
-    // Verify the result using the addresses that an application would see.
+    // Ask the nodes for their announced addresses rather than their internal ones, so that the check below sees what an
+    // application would.
     let auth = Auth { password: args.password.or(auth.password), wants_internal_addresses: false, ..auth };
     let members = dir.nodes.iter().map(|node| Member::connect_checked(&node.address(), &auth));
     let mut members = members.collect::<Result<Vec<_>, _>>()?;

@@ -16,8 +16,8 @@ pub(super) fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     Survey::of_cluster(seed, auth, Scope::Cluster)
 }
 
-/// Polls all nodes like [`survey()`], with a second poll if one is needed to compute error and eviction rates. Also
-/// polls again if problems appear during a migration, because nodes briefly disagree when a migration finishes.
+/// Polls all nodes of the cluster, twice if that is needed to compute error and eviction rates. Also polls again if
+/// problems appear during a migration, because nodes briefly disagree when a migration finishes.
 pub(super) fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     let mut survey = survey(seed, auth)?;
     if survey.needs_rates() {

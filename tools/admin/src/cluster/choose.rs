@@ -108,8 +108,8 @@ fn take_over(member: &mut Member) -> Result<(), Error> {
     }
 }
 
-/// Describes a node that has not yet learned of the new master or synced from it. Sends CLUSTER REPLICATE to replicas
-/// that refuse to sync.
+/// Describes a node that has not yet learned of the new master or synced from it. A Balas replica refuses to sync from
+/// a master that appears to have lost data, so this sends CLUSTER REPLICATE to override the refusal.
 fn unsettled(cluster: &mut Cluster, id: &str, peers: &[Node]) -> Result<Option<String>, Error> {
     let Some(winner) = cluster.find_master(id) else {
         return Ok(Some("the chosen node is not a master".into()));

@@ -52,7 +52,8 @@ struct Progress {
     keys_total: Option<u64>,
     /// The number of keys in slots that have finished moving.
     settled_keys: u64,
-    /// Whether some keys will be moved later by a different method, whose speed is unknown.
+    /// Whether more keys will be moved one by one after the current atomic migrations. The measured speed does not
+    /// apply to them, so no time estimate is shown.
     has_later_keys: bool,
     speed: RateEstimator,
 }

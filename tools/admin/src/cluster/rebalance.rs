@@ -74,9 +74,11 @@ pub(super) fn run(args: &RebalanceArgs, interrupt: &Interrupt) -> Result<(), Err
     Ok(())
 }
 
-/// Returns a master's weight, which defaults to 1. A weight given for a replica applies to its master, because the two
-/// may have swapped roles. This does not hold for weight 0: the replica may be a drained master that now replicates the
-/// new owner of its slots, and that owner must not be drained too.
+/// Returns a master's weight, which defaults to 1. A weight given for a replica applies to its master, because a
+/// failover may have swapped their roles.
+///
+/// Weight 0 is an exception. A master that gives up its last slot becomes a replica of the slot's new owner, so
+/// rerunning the same command would otherwise drain that owner too.
 fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
     let applies = |(id, weight): &&(String, f32)| {
         cluster.node(master).id == *id || (*weight > 0.0 && cluster.successor(id) == Some(master))

@@ -17,7 +17,8 @@ use survey::table::plural;
 use survey::{Error, Interrupt};
 
 const NODE_ID_LEN: usize = 40;
-/// How long to wait for a synchronous master to remove a just-failed replica from its in-sync set.
+/// How long to wait for a synchronous master to remove a just-failed replica from its in-sync set: the replicas that
+/// must acknowledge each write.
 const DROP_MS: u64 = 3000;
 
 pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
@@ -141,7 +142,8 @@ fn choose_master(
     master.map(Some).ok_or_else(|| Error::refused(&args.node, "has no master to replicate"))
 }
 
-/// Returns a reason to wait if the choice of master for node `new` depends on a missing node.
+/// Returns a reason to wait before choosing a master for the replica `new`. Masters that reject writes for lack of
+/// replicas are preferred, but while a node is unreachable, it can be unclear which master needs the replica most.
 fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
     let is_empty_master = |node: &Node| node.is_master() && node.slots.is_empty();
     let doubt = match facts_of(cluster).masters_in_need(new)[..] {
@@ -197,7 +199,8 @@ fn remove_node(args: &RemoveNodeArgs, interrupt: &Interrupt) -> Result<(), Error
     }
     changer.leaving = Some(node.id.clone());
     if changer.cluster.find(&node.id).is_none() {
-        // Fail early if a master is waiting for this unreachable node, because the cluster would never stabilize.
+        // The node is unreachable. Fail early if a master serves no keys until this node returns with writes that the
+        // master may lack, because the cluster would never stabilize.
         changer.wait_at_most(DROP_MS, |cluster| {
             membership::require_not_awaited(cluster, &node.id).err().map(|error| error.to_string())
         })?;

@@ -13,7 +13,8 @@ use survey::{Error, Interrupt, machines};
 pub(super) fn failover(args: &FailoverArgs, interrupt: &Interrupt) -> Result<(), Error> {
     let mut changer = ClusterOperation::at(&args.seed, args.consent, interrupt)?;
     let timeout_ms = args.timeout * 1000;
-    // Read the roles before waiting, so that a failover that happens in the meantime is not undone.
+    // Choose the old and new master before waiting for the cluster to stabilize. If the named replica were promoted
+    // during the wait, choosing afterward would treat it as the master to replace, and undo that failover.
     let node = changer.require(&args.node)?;
     let cluster = &changer.cluster;
     let old = cluster.find_master(node.master.as_ref().unwrap_or(&node.id)).ok_or_else(|| {

@@ -70,7 +70,8 @@ fn variables(dir: &DeploymentDir) -> Vec<(String, OsString)> {
         let files = dir.nodes[0].files_for_clients().into_iter();
         variables.extend(files.map(|(option, path)| (format!("BALASCLI_{}", option.to_uppercase()), path)));
     }
-    // Convert with `path_of` to restore the raw bytes, because a password may not be valid UTF-8.
+    // A password may contain bytes that are not valid UTF-8, which are escaped in these strings. `path_of` restores the
+    // raw bytes.
     variables.into_iter().map(|(name, value)| (name, config::path_of(&value).into())).collect()
 }
 

@@ -166,7 +166,8 @@ fn prepare_to_join(
         cluster.members[new].refresh()?;
     }
     let [first, new] = cluster.pair(0, new);
-    // If the new master has too few replicas, it rejects writes, so defer copying the functions until slot migration.
+    // A master with too few replicas rejects writes, including the loading of function libraries. In that case, the
+    // libraries are copied later, when slots are migrated to it.
     let gets_functions = stays_master && !new.lacks_replicas();
     if membership::renew_id(new)? {
         print_line!("{} has been in a cluster before. Its new ID is {}.", new.node.address, new.node.id);

@@ -54,8 +54,8 @@ fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bo
         (ErrorKind::InvalidSubcommand, Some(word)) if !asks_for_overview => {
             print_error!("{}", unknown_command(&tree, command, &word, server_has));
         }
-        // Commands with their own parsers, such as `cli`, are unknown to clap, and reach this point only as help
-        // requests.
+        // `InvalidSubcommand` also means help here. Commands with their own parsers, such as `cli`, are unknown to
+        // clap. `main` runs them directly, so they get here only through a request such as `balas help cli`.
         (ErrorKind::DisplayHelp | ErrorKind::InvalidSubcommand, _) => return help::print(command),
         (ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, _) => {
             print_error!("{}", help::of(command).render_help().to_string().trim_end());

@@ -36,13 +36,14 @@ const PAUSE_MS: u64 = 10_000;
 const CATCH_UP_MS: u64 = 2000;
 /// The maximum number of coordinated failover attempts. Retries are needed because a Sentinel can lose its election.
 const ATTEMPTS_MAX: usize = 3;
-/// A coordinated attempt that fails within this time is retried. It cannot have paused writes for long to wait for a
-/// replica, so a retry barely affects clients.
+/// A coordinated attempt that fails within this time is retried, because the Sentinel has probably just lost the leader
+/// election. Such a short attempt cannot have paused writes for long, so repeating it barely affects clients.
 const ELECTION_MS: u64 = 3000;
 
 /// How the master is replaced.
 pub(super) enum FailoverMethod {
-    /// The given Sentinel coordinates the failover.
+    /// The given Sentinel coordinates the failover. If `aborts_soon` is set, it aborts a stalled failover after 10
+    /// seconds, rather than after `failover-timeout`.
     Coordinated { sentinel: Address, aborts_soon: bool },
     /// This process pauses the writes. The string explains why no Sentinel can coordinate the failover.
     Paused(String),
@@ -154,8 +155,9 @@ impl Handover<'_> {
             {
                 return Ok(master);
             }
-            // Give up after a slow attempt, unless the replica took over at the last moment. In that case, another
-            // attempt makes the Sentinel announce the new master.
+            // A slow attempt may have paused writes for a long time, so do not repeat it if the old master has kept its
+            // role. If it has not, the replica took over just as the Sentinel gave up, and another attempt makes the
+            // Sentinel announce the new master.
             if watch.elapsed_ms() >= ELECTION_MS && self.stays_master(interrupt)? {
                 break;
             }

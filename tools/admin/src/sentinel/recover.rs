@@ -141,8 +141,9 @@ impl Recovery<'_> {
             result => result?,
         }
         save_role(self.winner, auth);
-        // Send REPLICAOF ourselves. A replica that refuses to sync in order to protect its data obeys our command, but
-        // not a Sentinel's. Ignore errors, because the Sentinels also send REPLICAOF.
+        // Send REPLICAOF ourselves instead of leaving it to the Sentinels. To protect its data, a Balas replica may
+        // refuse to sync from the new master. REPLICAOF overrides that refusal, but not when it comes from a Sentinel.
+        // Ignore errors, because the Sentinels' REPLICAOF is enough in all other cases.
         for (other, _) in self.others.iter().filter(|(_, info)| info.is_some()) {
             if send_with_retries(other, auth, &["REPLICAOF", host, port]).is_ok() {
                 save_role(other, auth);

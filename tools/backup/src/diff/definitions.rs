@@ -101,8 +101,11 @@ pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
 /// Compares the libraries or indexes by name, and returns how many are equal.
 ///
 /// Each master needs its own copy, so a definition that is on all shards of A but only some shards of B is a
-/// difference. A definition that is missing from some shards of A only produces a note: a backup of A has the same
-/// gaps, and restoring that backup fills them.
+/// difference.
+///
+/// A definition that is missing from some shards of A only produces a note, so that a correct copy of A compares as
+/// equal. If B is a backup of A, the same shards lack the definition. If B was restored from that backup, all of its
+/// shards have it.
 fn compare_named(
     kind: &'static str,
     plural: &str,

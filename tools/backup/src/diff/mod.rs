@@ -2,7 +2,7 @@
 //! and B.
 //!
 //! ```text
-//!  servers, files ──▶ a summary of each key ──▶ pairs ──▶ judge: reads unequal keys again ──▶ report
+//!  servers, files ──▶ a summary of each key ──▶ pairs ──▶ rechecker: rereads unequal keys ──▶ report
 //!                 ╰─▶ definitions ──────────────────────────────────────────────────────────▶
 //! ```
 //!
@@ -152,7 +152,8 @@ fn open(
     };
     let [a, b] = own;
     let mut sides = [open(a, &args.first)?, open(b, &args.second)?];
-    // If both addresses are in the same cluster, the user must mean the individual nodes.
+    // If both addresses are in the same cluster, compare just those two nodes (such as a master and its replica),
+    // rather than the cluster with itself.
     if let [Side::Servers(a), Side::Servers(b)] = &mut sides
         && databases.is_none_or(|[a, b]| a == b)
         && !a.retry(|a| a.members())?.is_disjoint(&b.retry(|b| b.members())?)

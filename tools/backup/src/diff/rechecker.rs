@@ -15,7 +15,8 @@ use survey::table::plural;
 /// The maximum number of keys rechecked in one batch.
 const SUSPECTS_MAX: usize = 4096;
 const NAME_BYTES_MAX: usize = 8 << 20;
-/// After this many keys have failed their recheck, the remaining rechecks use a short time limit.
+/// After this many keys have failed their recheck, the remaining rechecks are limited to `QUICK_MS`, so that comparing
+/// very different datasets does not take too long.
 const THOROUGH_MAX: u64 = 1000;
 const QUICK_MS: u64 = 200;
 /// The batch size for hot (frequently changing) keys. It is small to minimize the time between reads of a key.
@@ -79,8 +80,9 @@ impl Rechecker<'_> {
         queue.suspects.push(SuspectKey::new(db, key.to_vec(), sides, is_file));
         queue.name_bytes += key.len();
         if queue.suspects.len() >= SUSPECTS_MAX || queue.name_bytes >= NAME_BYTES_MAX {
-            // Resolve only half of the queue. Constantly changing keys then stay until the end, when fewer keys remain
-            // and recheck rounds are faster.
+            // The queue is full, so make room, but resolve only half of it. Constantly changing keys are the hardest to
+            // resolve. This lets them stay queued until all keys have been added, when fewer remain and each can be
+            // reread at shorter intervals.
             self.decide(queue, queue.suspects.len() / 2)?;
         }
         Ok(())

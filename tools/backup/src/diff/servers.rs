@@ -31,7 +31,8 @@ pub(super) struct LiveSide {
     pub nodes: Vec<Node>,
     /// The databases that were not read completely, with the reasons.
     pub gaps: BTreeMap<u64, String>,
-    /// Eviction warnings saved from connections that have since been closed.
+    /// Warnings about nodes that evicted keys while being read. They are moved here when `nodes` is cleared, so that
+    /// they survive a reconnect.
     evictions: Vec<String>,
     owners: SlotOwnership,
     pace: Arc<RateLimiter>,

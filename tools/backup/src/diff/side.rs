@@ -52,8 +52,8 @@ impl Side {
     }
 }
 
-/// Converts the local time `unix_ms` to the clock of the node that owns `slot` on each side. A file-based side uses the
-/// other side's clock, as it would in a restore.
+/// Converts the local time `unix_ms` to the clock of the node that owns `slot` on each side. A file has no clock, so it
+/// uses the other side's, which would decide when its keys expire if it were restored there.
 pub(super) fn clocks(sides: &[Side; 2], slot: Slot, unix_ms: i64) -> [i64; 2] {
     let [a, b] = sides.each_ref().map(|side| side.servers().map(|servers| servers.clock_offset_ms(slot)));
     [a.or(b), b.or(a)].map(|offset_ms| unix_ms + offset_ms.unwrap_or(0))

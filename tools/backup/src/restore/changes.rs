@@ -23,8 +23,8 @@ impl RestoreChanges {
         Ok(RestoreChanges { census: AffectedKeys::take(target, job, &indexes)?, libraries, indexes })
     }
 
-    /// Returns the restore's effect on existing keys. Even `Refuse` mode can overwrite keys: clients may have written
-    /// to the initially empty target before an interrupted restore resumes.
+    /// Returns the restore's effect on existing keys. `Refuse` mode requires an empty target only when the restore
+    /// first starts, so it too can overwrite keys: clients may have written some before an interrupted restore resumes.
     fn effect(&self, job: &RestoreJob) -> Option<LossKind> {
         match job.mode {
             ExistingKeysPolicy::Refuse if self.census.databases.is_empty() => None,
@@ -54,9 +54,11 @@ impl RestoreChanges {
         plan
     }
 
-    /// Lists the keys that will be lost. `--replace` guarantees that no old key remains, so the list includes keys in
-    /// `doubtful` slots, which the files might not cover. The `LossPermit` excludes those slots, so the plan is
-    /// rejected if they contain any keys.
+    /// Lists the keys that will be lost.
+    ///
+    /// The `doubtful` slots are those that the files probably do not cover. `--replace` can neither keep the target's
+    /// keys in these slots, because it promises that no old key remains, nor safely delete them. Any such keys are
+    /// therefore listed as a loss that `permit` does not allow, which rejects the plan.
     fn lost_keys(&self, target: &Target, job: &RestoreJob, effect: LossKind) -> Vec<Loss> {
         let mut losses = Vec::new();
         for master in &target.masters {

@@ -18,9 +18,9 @@ use survey::Error;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
-    /// See [`super::RestoreJob::id`].
+    /// A hash of the restore's files and options. Only a restore with the same hash can resume from this checkpoint.
     pub job: String,
-    /// See [`super::scope::Scope::id`].
+    /// A hash of the restore's scope: the database, slots and key pattern that it covers.
     #[serde(default)]
     pub scope: String,
     /// The run IDs of the masters that received the keys.
@@ -52,8 +52,8 @@ impl Checkpoint {
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
     }
 
-    /// Returns the chain of checkpoints for the restores that remain unfinished after `job`. Their progress is reset,
-    /// because their keys may have changed.
+    /// Returns the checkpoints in this chain (`self`, `self.other`, and so on) whose restores will still be unfinished
+    /// after `job` completes. Their progress is reset, because `job` may change keys that they had already restored.
     pub(super) fn left_by(&self, job: &RestoreJob) -> Option<Box<Checkpoint>> {
         let other = self.other.as_ref().and_then(|other| other.left_by(job));
         if self.job == job.id() || self.scope == job.scope.id() || job.scope.has_all_keys() {
@@ -74,8 +74,8 @@ impl Checkpoint {
         serde_json::to_string(self).expect("the fields are texts and numbers")
     }
 
-    /// Writes the checkpoint key, using `run` to reach its master. If that master is out of memory and rejects scripts,
-    /// the key is skipped, so that other shards can still be restored.
+    /// Writes the checkpoint key, using `run` to reach its master. If SET fails with OOM, retries from an `allow-oom`
+    /// script. If the master rejects that too, the key is skipped, so that other shards can still be restored.
     pub(super) fn write_key(
         &self,
         mut run: impl FnMut(&[&[u8]]) -> Result<Value, Error>,

@@ -16,7 +16,8 @@ struct AbsentKeys {
     first_missing: Option<Vec<u8>>,
 }
 
-/// Checks that every restored key exists, unless the key counts already prove it.
+/// Checks that every restored key exists, and prints a summary. Skips the per-key lookups if the target started out
+/// empty and now has exactly as many keys as were sent.
 pub(super) fn run(target: &mut Target, job: &RestoreJob, libraries: u64) -> Result<(), Error> {
     target.reconnect()?;
     let checkpoints = u64::from(Checkpoint::in_key(target)?.is_some());

@@ -1,5 +1,5 @@
-//! Waits for the masters to persist the restored data. FLUSHALL leaves an empty RDB file, so a crash before the next
-//! save could lose everything.
+//! Waits for the masters to persist the restored data. `--replace` may have run FLUSHALL, which leaves an empty RDB
+//! file, so a crash before the next save could lose both the old and the restored keys.
 
 use super::target::{Master, Target};
 use crate::timeout::sleep;

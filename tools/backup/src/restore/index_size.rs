@@ -167,9 +167,9 @@ impl SampleIndex {
         Ok(())
     }
 
-    /// Estimates the index memory for `documents` bytes of documents. Extrapolates from the second half of the sample,
-    /// because the first documents contribute most of the vocabulary. Without a sample, assumes that the index is as
-    /// large as its documents.
+    /// Estimates the index memory for `documents` bytes of documents. Beyond the sample, extrapolates from the growth
+    /// rate of its second half. The first half would overstate the rate, because most distinct terms are added by the
+    /// first documents. Without a sample, assumes that the index is as large as its documents.
     fn memory_for(&self, documents: u64) -> u64 {
         if let Some((_, memory)) = self.growth.iter().find(|(sampled, _)| *sampled >= documents) {
             return *memory;

@@ -20,7 +20,8 @@ pub(super) struct IndexRestorePlan {
     present: BTreeMap<Vec<u8>, Option<Definition>>,
     /// The indexes that the target has after the restore.
     pub resulting: Vec<Definition>,
-    /// Whether FLUSHALL must be avoided, because it could drop indexes or aliases that the plan does not list.
+    /// Whether `--replace` must delete keys individually, because FLUSHALL could also drop indexes or aliases whose
+    /// loss the user has not approved.
     pub forbid_flush: bool,
     /// Whether the saved indexes are restored: the target supports search, and the options select them.
     are_restored: bool,
@@ -51,8 +52,9 @@ impl IndexRestorePlan {
         indexes.are_restored = are_wanted;
         let is_balas = target.masters[0].recipient == TargetServer::Balas;
         let flush_drops = job.replaces_all() && !(target.is_cluster() && is_balas);
-        // Keep the target's indexes if the files come from Redis or Valkey and may contain those indexes in an
-        // unreadable form.
+        // When FLUSHALL would drop the target's indexes, plan to lose those that are not in the files. The exception is
+        // Redis or Valkey files with index data, which Balas cannot read: they may define the same indexes, and we
+        // could not recreate them.
         let drops_others = flush_drops && !job.contents.has_stock_indexes;
         if flush_drops && !is_listed {
             indexes.forbid_flush = true;
@@ -65,8 +67,9 @@ impl IndexRestorePlan {
         for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
             let outline = info.as_ref().and_then(|info| index_info::definition(name, info).ok());
-            // FT.INFO omits TEMPORARY, EF_RUNTIME and PHONETIC, so `--replace` keeps an index only if its arguments are
-            // identical.
+            // FT.INFO omits TEMPORARY, EF_RUNTIME and PHONETIC, so it cannot prove that this index equals the saved
+            // one. On Balas, use the internal FT._SHARD command to get the TEMPORARY timeout and, for `--replace`, the
+            // full FT.CREATE arguments.
             let idle_max_ms =
                 match is_balas.then(|| call(target, &[b"FT._SHARD", b"TEMPORARY", name])).transpose()? {
                     Some(Ok(reply)) => reply.integer(),
@@ -114,8 +117,9 @@ impl IndexRestorePlan {
         }
         let keeps_documents = job.may_keep_documents(target);
         for new in missing.into_values().flatten() {
-            // Without RESTORE-STATE, the target treats restored keys as newly written. A TEMPORARY index could then
-            // delete keys that it had skipped on the source.
+            // A TEMPORARY index deletes its documents when it expires. With SKIPINITIALSCAN, it deletes only those
+            // written after its creation. A target without RESTORE-STATE treats all restored keys as newly written, so
+            // the index could then delete keys that it would have spared on the source.
             let may_widen = new.deletes_only_written_keys() && target.needs_key();
             if keeps_documents && new.idle_max_ms.is_some() || may_widen {
                 let name = printable(new.name());

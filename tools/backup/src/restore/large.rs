@@ -12,8 +12,9 @@ use records::{Key, PAYLOAD_AT, ReadError, with_command};
 use std::io::{self, Read, Write};
 use survey::Error;
 
-/// The time allowed for sending one collection. Fields that expire within this time are left out of the expected
-/// element count, because they may be gone before the last part arrives.
+/// The longest that sending one collection in parts is assumed to take. Afterward, its element count on the target is
+/// checked to detect eviction. Fields that expire within this time are left out of the expected count, because they may
+/// be gone by then.
 const SENDING_MS_MAX: i64 = 600_000;
 /// Streams up to this size are buffered and sent whole, which is faster and preserves their consumers' idle times.
 pub(super) const BUFFERED_BYTES_MAX: u64 = 16 << 20;

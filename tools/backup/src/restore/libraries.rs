@@ -75,7 +75,8 @@ impl LibraryRestorePlan {
     ) -> Result<(), Error> {
         approval.require(&self.losses)?;
         let all = functions::dump(self.codes.iter().map(Vec::as_slice));
-        // Replace all libraries together, because a function may have moved from one to another.
+        // In a full restore, replace all libraries with one command. If a function has moved between libraries, loading
+        // them one at a time could fail because the old library still defines that name.
         let commands: Vec<Vec<&[u8]>> = if job.scope.is_whole && !self.codes.is_empty() {
             vec![vec![b"FUNCTION", b"RESTORE", &all, b"REPLACE"]]
         } else {

@@ -130,7 +130,9 @@ fn find_room(
         let (name, limit) = lowest_limit(&master.info, &LIMITS).unwrap_or(("", u64::MAX));
         let lost_keys = changes.census.of(master.slots.numbers()).keys;
         let keeps_keys = keeps_keys(master, job, changes, has_checkpoint);
-        // Balas reports a key's memory without allocator rounding, so measure the replacement keys the same way.
+        // If only some of the master's keys are replaced, the memory that they free comes from MEMORY USAGE, which on
+        // Balas excludes allocator rounding. Exclude it from the incoming keys too, so that the two amounts are
+        // comparable.
         let is_rounded = !keeps_keys || lost_keys == 0 || master.recipient != TargetServer::Balas;
         let slots = Vec::from_iter(master.slots.iter().map(|slot| &job.contents.slots[slot.index()]));
         let measured = room.measurements.of(master).cloned().unwrap_or_default();
@@ -199,8 +201,9 @@ pub(super) fn check_result(target: &Target) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the eviction count of each master without RESTORE-STATE, keyed by run ID. These masters evict keys during
-/// the restore if the memory estimate was too low.
+/// Returns the eviction count of each master that lacks RESTORE-STATE, keyed by run ID. That Balas command lets a
+/// restore exceed `maxmemory` temporarily. Masters without it may evict keys during the restore if the memory estimate
+/// was too low.
 pub(super) fn evictions(target: &Target) -> BTreeMap<String, u64> {
     let masters = target.masters.iter().filter(|master| master.is_claimed && !master.has_state());
     masters

@@ -302,7 +302,8 @@ impl RestoreRun {
             let is_continued = !self.checkpoint.masters.is_empty() && self.has_same_masters();
             match self.write(is_continued).map(|()| self.has_same_masters().then(|| self.compare())) {
                 Ok(None) => {}
-                // Keys may have been evicted or deleted since the interrupted run, so start over instead of resuming.
+                // Verification failed after resuming. Keys written by the interrupted run may have been evicted or
+                // deleted since, so clear `masters` to make the next attempt send all keys again.
                 Ok(Some(Err(Error::Unhealthy(_)))) if is_continued => self.checkpoint.masters.clear(),
                 Ok(Some(outcome @ (Ok(()) | Err(Error::Unhealthy(_))))) => {
                     if self.has_same_masters() && self.end()? {

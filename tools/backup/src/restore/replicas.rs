@@ -49,15 +49,16 @@ fn check_copies(
 ) -> Result<(), Error> {
     let needed = match deployment.kind {
         Kind::Cluster => {
-            // It is safe to skip failed replicas: a partitioned master cannot mark them as failed, so it still waits
-            // for them.
+            // Do not wait for replicas flagged `fail`. This cannot hide a partition: the flag requires a majority of
+            // masters to agree, so an isolated master never sets it on the replicas that it has lost.
             let view = view_of(&mut master.client)?;
             let replicas = view.myself().into_iter().flat_map(|myself| view.replicas_of(&myself.id));
             replicas.filter(|replica| !replica.is("fail") && !replica.is("nofailover")).count()
         }
         Kind::Sentinel => deployment.monitored_replicas()?,
-        // Require every replica seen so far, because one that disconnected may have been promoted. Redis and Valkey
-        // Sentinels demote the old master only seconds later.
+        // The server may be monitored by Sentinels that we do not know about. A replica that has disconnected may then
+        // have been promoted, and Redis and Valkey Sentinels take several seconds to demote the old master. So require
+        // the highest replica count seen during this run, not the current count.
         Kind::Server => replicas_seen,
     };
     let offsets = master.info.replicas().filter_map(|replica| replica.offset);

@@ -12,8 +12,8 @@ use protocol::slot_set::SlotSet;
 use records::Selection;
 use sha2::{Digest, Sha256};
 
-/// A run of empty slots is assumed to belong to another shard if it is at least this many times the mean gap between
-/// used slots.
+/// Keys hash evenly across slots, so a long run of slots without keys in the files probably belongs to a shard whose
+/// file was not provided. A run counts as long if it is at least this many times the mean gap between used slots.
 const GAP_FACTOR: usize = 20;
 
 pub(super) struct Scope {
@@ -26,7 +26,7 @@ pub(super) struct Scope {
     pub doubtful: SlotSet,
     /// Whether the files cover the whole target, including its functions, which all slots and databases share.
     pub is_whole: bool,
-    /// Like `is_whole`, but assuming that the files also cover the doubtful slots.
+    /// Whether the files would cover the whole target if they turned out to cover the `doubtful` slots too.
     pub may_be_whole: bool,
 }
 

@@ -134,8 +134,8 @@ impl Master {
         sent.map_err(|error| ClientError::Lost(error).at(self.address()).into())
     }
 
-    /// Runs `command` once for each key that matches `keys`, with the key as the last argument. Skips the checkpoint
-    /// key. `take` receives the database, the key and the reply.
+    /// Runs `command` once for each key that matches `keys`, with the key as the last argument. Skips `CHECKPOINT_KEY`,
+    /// which stores the restore's own progress. `take` receives the database, the key and the reply.
     pub(super) fn call_for_keys(
         &mut self,
         keys: &KeySelection,
@@ -393,7 +393,8 @@ impl Target {
         self.complete(batch, sent)
     }
 
-    /// The first half of [`Target::exchange`]. The next call must be [`Target::complete`].
+    /// Sends the commands without waiting for replies. The next call must be [`Target::complete`], which reads the
+    /// replies and handles any send error.
     pub(super) fn send(&mut self, batch: &Batch) -> SentBatch {
         SentBatch { commands: self.send_some(batch, 0..batch.len()) }
     }

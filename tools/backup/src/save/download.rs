@@ -166,7 +166,7 @@ struct TeeReader<'c> {
 
 impl TeeReader<'_> {
     /// Copies the whole snapshot. Returns the key counts inside and outside `slots` (`None` if the format is too new to
-    /// parse), and whether the snapshot contains a restore checkpoint.
+    /// parse), and whether the snapshot was taken during an unfinished `balas restore`.
     fn count_keys(&mut self, slots: SlotSet) -> Result<(Option<[u64; 2]>, bool), Error> {
         let mut has_checkpoint = false;
         let transfers = self.link.transfers;

@@ -13,7 +13,8 @@ pub(super) const EXPECTED: i64 = 0;
 /// ignored, because the alert for overdue backups needs the metric from only one node.
 pub(super) fn report(deployment: &mut Deployment, args: &BackupArgs, unix_ms: i64) {
     let Ok(layout) = deployment.layout() else { return };
-    // Do not report a single-shard backup, which would silence the alert for the whole cluster.
+    // Do not report a backup of only one shard of a cluster, because that would silence the overdue-backup alert for
+    // the whole cluster.
     if layout.view.is_some() && (args.only_node || deployment.kind == Kind::Sentinel) {
         return;
     }

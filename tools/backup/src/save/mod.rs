@@ -156,8 +156,8 @@ pub(crate) fn run(args: &BackupArgs, location: &Location) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks a cluster for an unfinished restore. Returns `None` if the checkpoint key's master is down or access is
-/// denied.
+/// Checks a cluster for an unfinished restore by looking for `CHECKPOINT_KEY`, in which `balas restore` can record its
+/// progress. Returns `None` if the deployment is not a cluster, that key's master is down, or access is denied.
 fn has_checkpoint(deployment: &mut Deployment) -> Option<bool> {
     let view = deployment.layout().ok()?.view?;
     let slot = Slot::of(CHECKPOINT_KEY);

@@ -119,7 +119,8 @@ impl SourceSelector {
         })
     }
 
-    /// Chooses and connects to a shard's source. If `is_paused`, the node must be able to start a snapshot immediately.
+    /// Chooses and connects to a shard's source. `is_paused` says that writes will be paused until all snapshots have
+    /// started, in which case a replica is chosen only if it can start its snapshot immediately.
     pub(super) fn source(&self, shard: &Shard, is_paused: bool) -> Result<SyncSource, Error> {
         let mut master = Client::open(&shard.master, &self.auth)?;
         let info = master.info()?;
@@ -129,8 +130,8 @@ impl SourceSelector {
         }
         let needed = ReplicationPosition::of(&info);
         let mut replicas = online_replicas(&info);
-        // If the master refuses backups because of a restore, skip its replicas too: a replica running a different
-        // version might serve the incomplete data.
+        // A master refuses backups while a restore into it is unfinished. Skip its replicas then too: a replica running
+        // a different version may not know about the restore, and would serve the incomplete data.
         replicas.retain(|_| self.uses_replicas && info.is_master() && !refuses_backups(&info));
         let replica =
             replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
@@ -153,8 +154,8 @@ impl SourceSelector {
         // Skip writable replicas, whose keys can differ from the master's.
         let is_copy = info.is_linked() && info.text("slave_read_only") != "0";
         let mut source = SyncSource { client, info, is_replica: true, needed: needed.clone() };
-        // Skip a replica that reports an unfinished restore. The report may be stale, because a master of another
-        // version does not propagate the end of a restore.
+        // Also skip a replica that reports an unfinished restore, because it would refuse the backup. This can happen
+        // even after the restore has ended, if the master runs a different version that does not tell its replicas so.
         if !is_copy
             || refuses_backups(&source.info)
             || is_paused && (source.is_busy() || !can_pause(&mut source.client, &source.info)?)
@@ -194,8 +195,8 @@ impl SyncSource {
         if is_stale {
             print_line!("{} has no link to its master, so it may be missing recent writes.", self.address());
         }
-        // A Redis or Valkey master lists this connection as a replica. Announce an invalid port, or Sentinels would
-        // remember it forever.
+        // A Redis or Valkey master lists this connection as a replica in INFO, and Sentinels never forget a replica
+        // that they have discovered there. Announce an invalid port, so that they ignore the entry.
         let is_listed = self.info.is_master() && !self.info.is_balas();
         let hides = is_listed && (choice.has_sentinel || self.may_have_sentinel());
         // Echo Valkey's version back to it, so that it does not fall back to an older RDB format that cannot represent

@@ -13,8 +13,8 @@ use std::io;
 use std::time::Duration;
 use survey::Error;
 
-/// The timeout for one S3 request. It is short enough that a hung upload is retried before the node being backed up
-/// aborts its snapshot transfer.
+/// The timeout for one S3 request. While an upload hangs, we stop reading the snapshot from the node being backed up.
+/// The timeout is short enough that the upload is retried before that node gives up on the transfer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub(super) fn from_environment(storage: StorageArgs, wait_s: u32) -> Result<AmazonS3Builder, Error> {

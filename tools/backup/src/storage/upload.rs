@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 /// S3's limits for multipart uploads: the minimum part size and, below, the maximum number of parts.
 const PART_BYTES_MIN: u64 = 5 << 20;
 const PARTS_MAX: u64 = 10_000;
-/// The factor by which a file may exceed its expected size.
+/// The factor by which a file may exceed its expected size and still fit in `PARTS_MAX` parts.
 const GROWTH_MAX: u64 = 2;
 const BUDGET_BYTES: usize = 30 << 20;
 /// Parts are built from blocks of this size, which the allocator can reuse immediately.
@@ -92,7 +92,8 @@ impl Upload {
 
     /// Completes the upload, making the object visible. Requires: no other upload uses the same object key.
     pub fn publish(mut self) -> io::Result<()> {
-        // If a response is lost, the store rejects the retry, so check the object itself to confirm success.
+        // An error here does not prove failure: if the upload was completed but the response was lost, the store
+        // rejects the automatic retry. Check the object itself instead.
         let completed = self.object.wait(self.parts.complete());
         let stored = self.object.head().map_err(|error| completed.err().unwrap_or(error))?;
         self.is_published = true;

@@ -55,7 +55,7 @@ fn replace_file(connection: &mut Connection, payload: Payload, path: &Path) -> R
         return write_file(connection, payload, path);
     };
     let len = write_file(connection, payload, new.path())?;
-    // Best effort: only root can preserve another user's ownership.
+    // Copy the old file's owner and group. Ignore errors, because only root can give a file to another user.
     let _ = fchown(&new, Some(earlier.uid()), Some(earlier.gid()));
     let failed = || Error::local("Error writing data to file");
     new.as_file().set_permissions(earlier.permissions()).map_err(failed())?;

@@ -89,8 +89,8 @@ impl Session<'_> {
         let is_sync = matches!(self.debugger, DebuggerState::Running(DebugMode::Sync));
         self.debugger = DebuggerState::Off;
         self.style.format = Format::Standard;
-        // `interrupt` is set only once the REPL has started. If the session ends before that, it failed to start, for
-        // example because the script does not compile.
+        // With `--ldb`, the script is sent before the REPL starts, and `interrupt` is set only by the REPL. If it is
+        // still unset, debugging ended in the very first reply, for example because the script does not compile.
         let has_started = self.interrupt.is_some();
         if !has_started {
             self.console.println("Eval debugging session can't start:")?;

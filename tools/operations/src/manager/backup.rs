@@ -41,7 +41,7 @@ fn save(session: &Session, cluster: &mut Cluster, dir: &Path, problems: usize) -
     for member in cluster.members.iter_mut().filter(|member| member.node.is_master()) {
         let Node { address, id, .. } = &member.node;
         session.console.step(format_args!("Node {} -> Saving RDB...", DisplayAddress(address)));
-        // Sanitize the file name, because the host and ID come from a node.
+        // The host and ID come from a remote node. Replace slashes so that the path cannot escape the backup directory.
         let path =
             dir.join(format!("redis-node-{}-{}-{id}.rdb", address.host, address.port).replace('/', "_"));
         write_file(&path, |file| download(member, file, &path))?;

@@ -153,8 +153,8 @@ pub(super) fn wait_ready(cluster: &mut Cluster) -> Result<(), Error> {
     let is_ready = |cluster: &mut Cluster| -> Result<bool, Error> {
         cluster.refresh()?;
         for member in &mut cluster.members {
-            // Do not wait for a node that suspects a failure, because with a short node timeout its state may never
-            // settle.
+            // Do not wait for a node that flags a peer as failing. With a very short `cluster-node-timeout`, such flags
+            // can keep reappearing, so the node might never become ready.
             let is_suspicious = member.view.nodes.iter().any(Node::is_suspected);
             if !is_suspicious && (member.view.connecting().is_some() || !member.is_state_ok()?) {
                 return Ok(false);

@@ -91,7 +91,8 @@ fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u
     Ok(keys)
 }
 
-/// Prints the moves of a completed repair. `moved` is an upper bound on the keys in each move.
+/// Prints a "Moving slot" line for each key transfer in a completed repair. `moved` is the total number of keys moved,
+/// and caps the count shown on each line.
 fn print_moves(
     cluster: &Cluster,
     slot: u16,

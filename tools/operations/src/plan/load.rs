@@ -4,10 +4,11 @@
 //! tolerance. A slot is *large* if its load exceeds the average share multiplied by the tolerance. The plan has three
 //! steps:
 //!
-//! 1. A large slot stays if it fits into the share of its master, or if no other master has more room for it.
+//! 1. Large slots are placed. Each stays with its master if it fits within that master's limit, or if no other master
+//!    has more room for it.
 //! 2. Slots move from the master with the largest surplus to the one with the largest deficit, until all are within the
-//!    tolerance: first large slots individually, then the shortest run of small ones. A run adds only one range to
-//!    CLUSTER SLOTS.
+//!    tolerance. Large slots move first, one at a time. Small slots move in consecutive runs, to keep the number of
+//!    ranges in CLUSTER SLOTS low.
 //! 3. Masters with weight 0 give away their remaining slots.
 //!
 //! No slot moves twice. Every master with a nonzero weight keeps at least one of its slots, because losing them all
@@ -143,7 +144,8 @@ impl<'a> Planner<'a> {
         placed
     }
 
-    /// Whether `slot` exceeds its owner's limit, and no other master has a larger share than that limit.
+    /// Whether `slot` is too heavy for its owner, but moving it would not help: its load alone exceeds the owner's
+    /// limit, and no master's share is larger than that limit.
     fn fits_nowhere(&self, slot: u16, owner: usize) -> bool {
         self.load(slot) > self.limit(owner)
             && self.takers().all(|other| self.masters[other].share <= self.limit(owner))

@@ -117,8 +117,8 @@ impl Candidate {
         }
     }
 
-    /// Whether the replica has no data from its shard. `master_offset` is the master's last known offset. An empty
-    /// Redis replica reports offset 1.
+    /// Whether the replica has received no data from its shard. `master_offset` is the master's last known replication
+    /// offset. Offsets are compared with 1 rather than 0, because an empty Redis replica reports offset 1.
     pub fn is_blank(&self, master_offset: u64) -> bool {
         self.keys == 0 && self.offset <= 1 && (self.link == MasterLinkState::NeverUp || master_offset > 1)
     }

@@ -28,7 +28,8 @@ pub enum Membership {
 /// One step in adding or removing a node.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Copy the other nodes' users and directives to the node. Later steps are planned with these directives.
+    /// Copy the cluster's ACL users and configuration directives to the new node. The plan for the later steps assumes
+    /// that these directives are in effect.
     Align,
     /// Add the node as an empty master. `master` is set if it then becomes a replica.
     Join {
@@ -103,8 +104,9 @@ impl ResizePlanner {
         is_new.then_some(Step::Align).into_iter().chain([Step::Join { master }])
     }
 
-    /// Plans adding a replica. If `may_move_slots`, a master that was waiting for this replica then gets its share of
-    /// slots.
+    /// Plans adding node `new` as a replica of `master`. A master that needs replicas to accept writes joins the
+    /// cluster without slots. If `new` gives such a master enough replicas and `may_move_slots` is set, the plan also
+    /// moves a share of the slots to it.
     pub fn add_replica(&self, new: usize, master: usize, may_move_slots: bool) -> Vec<Step> {
         let mut steps = Vec::from_iter(self.joining(Some(master)).chain([Step::Replicate { master }]));
         for other in self.masters_in_need(&self.node(new).id).into_iter().filter(|&other| other != master) {
@@ -141,8 +143,9 @@ impl ResizePlanner {
         };
         let mut slots = self.slots_of(&masters);
         let owners = Vec::from_iter((0..masters.len()).filter(|&at| at != old && !slots[at].is_empty()));
-        // Avoid giving slots to a master with too few replicas. It cannot accept them, and the node being removed may
-        // be meant to become its replica.
+        // Avoid giving slots to a master with too few replicas, because it rejects writes, including migrated keys.
+        // Waiting for it is no solution: the user may be removing this node in order to make it that master's replica.
+        // Treat such a master as empty, so that `shares_without` skips it.
         let is_able =
             |at: usize| self.replicas_of(masters[at]).count() >= self.0[masters[at]].needed_replicas;
         if owners.iter().any(|&at| is_able(at)) {

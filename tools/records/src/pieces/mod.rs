@@ -1,8 +1,8 @@
 //! Reads a value with many small commands when the node lacks the free memory for its DUMP payload.
 //!
 //! Other clients can write between the commands, so the whole value is read repeatedly until two consecutive passes
-//! match. Even if the value keeps changing, a pass reveals its payload size. That is often much smaller than its memory
-//! usage, so DUMP may be usable after all.
+//! match. If the value keeps changing, a pass still tells us the size of its DUMP payload. That is often much smaller
+//! than the initial estimate from MEMORY USAGE, so the caller may be able to use DUMP after all.
 
 mod stream;
 
@@ -28,7 +28,8 @@ const PASSES_MAX: usize = 3;
 /// The maximum number of elements per request. Their sizes are not known in advance, so this bounds the reply if they
 /// are larger than expected.
 const PIECE_ELEMENTS_MAX: u64 = 128;
-/// The per-request element limit when the unread bytes could include a run of much larger elements.
+/// The per-request element limit when the value has more unread bytes than the size of recent elements accounts for.
+/// The excess could be concentrated in a few large, adjacent elements.
 const REDUCED_ELEMENTS_MAX: u64 = 16;
 /// The per-request element limit when the unread elements are, on average, much larger than those just read.
 const CAUTIOUS_ELEMENTS_MAX: u64 = 4;

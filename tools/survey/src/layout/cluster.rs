@@ -15,7 +15,8 @@ use std::sync::Arc;
 pub(super) struct ClusterDiscovery {
     /// The view from which the layout is built.
     chosen: Option<Arc<ClusterView>>,
-    /// Each master's last known shard, by node ID. A replaced master stays in its shard until it becomes a replica.
+    /// Each master's last known shard, by node ID. After a failover, CLUSTER NODES lists the old master without slots
+    /// until it becomes a replica. This map lets us keep showing it in its shard during that time.
     former_shards: HashMap<String, FormerShard>,
 }
 
@@ -101,7 +102,8 @@ impl ClusterDiscovery {
         }
     }
 
-    /// Groups the nodes into shards. The seed is queried at `seed`, not at the address that it announces.
+    /// Groups the nodes into shards. If `seed` is set, the node that answers there continues to be queried at that
+    /// address, because the address that it announces may be unreachable from here.
     fn shards(&self, chosen: &ClusterView, seed: Option<&Address>, targets: &Targets) -> Vec<Shard<Member>> {
         let mut shards: BTreeMap<(u16, &Address, &str), Shard<Member>> = BTreeMap::new();
         let view = &chosen.view;
@@ -139,7 +141,9 @@ impl ClusterDiscovery {
         let Some(former) = self.former_shards.get(&head.id).filter(|_| head.slots.is_empty()) else {
             return head;
         };
-        // Distinguish a failover from a migration of the slots to another shard.
+        // This master has lost its slots. After a failover it belongs in the new owner's shard, but after a migration
+        // it remains a shard of its own. Assume a failover if the new owner was its replica, or if the master itself
+        // does not confirm `view`, for example because it is down.
         let has_replaced =
             |heir: &&Node| former.replicas.contains(&heir.id) || !agreeing.contains(head.id.as_str());
         view.nodes.iter().find(|node| node.owns(former.slot)).filter(has_replaced).unwrap_or(head)

@@ -24,7 +24,7 @@ struct KnownNode {
 #[derive(Default)]
 pub(super) struct ReplicationDiscovery {
     /// If set, replicas are discovered only from the seed (the first node queried), and are shown without connecting to
-    /// them.
+    /// them. A client can pose as a replica and announce any address, which would otherwise receive our credentials.
     pub distrusts_replicas: bool,
     nodes: BTreeMap<Address, KnownNode>,
     /// Maps each alias of a node to the address that is queried, and the run ID that both reported.

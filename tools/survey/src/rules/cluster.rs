@@ -19,7 +19,7 @@ pub fn problems(survey: &Survey) -> Vec<String> {
     texts(survey, |problem| problem.verdict != Verdict::Passes)
 }
 
-/// Like [`problems`], but only about nodes that are missing or disagree.
+/// Returns a message for each problem caused by nodes that are missing or disagree.
 pub fn unsettled(survey: &Survey) -> Vec<String> {
     texts(survey, |problem| problem.verdict == Verdict::Unsettled)
 }
@@ -73,7 +73,8 @@ pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) 
         let is_explained = has_lost_shard || !uncovered.is_empty() || sample.info.is_loading();
         down.extend((is_down(sample) && !is_explained).then(address));
         suspects.extend(node.is("fail?").then(address));
-        // Views taken at different times are not compared until the next poll refreshes them.
+        // Nodes' views are cached, so an old one can differ merely because of its age. Report a disagreement only
+        // between views fetched at about the same time.
         let is_comparable = own.at_ms.abs_diff(shown.at_ms) <= layout.view_pause_ms() + SAME_POLL_MS;
         disagreeing.extend((own.signature != shown.signature && is_comparable).then(address));
         let open = own.view.myself().map_or(&[][..], |myself| &myself.open_slots);

@@ -42,8 +42,9 @@ fn finding(address: &str, node: &Info, master: &Info) -> Option<String> {
             "{text}, but has {} ({name}): after a failover or a restart, it loses keys or rejects writes",
             bytes(limit)
         )),
-        // Warn only if the node does not support `value-compression`. If it is merely turned off, another rule reports
-        // the mismatch.
+        // The uncompressed dataset fits, so warn only if the master compresses and this node cannot. If
+        // `value-compression` is merely turned off here, the `setup` rules already report that the directive differs
+        // between nodes.
         None => (node.number("compression_enabled").is_none()
             && master.number("compression_enabled") == Some(1))
         .then_some(text),

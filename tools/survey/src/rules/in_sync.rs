@@ -23,7 +23,7 @@ pub struct Findings {
     outsiders: Vec<String>,
     /// Reasons why acknowledged writes could be lost. These conditions may be permanent.
     pub warnings: Vec<String>,
-    /// Like `warnings`, but inherent to this kind of deployment.
+    /// Reasons why acknowledged writes could be lost that are inherent to running without cluster mode.
     pub notes: Vec<String>,
 }
 
@@ -81,8 +81,8 @@ impl Findings {
             return findings;
         }
         let with_slots = || layout.shards.iter().zip(&shards).filter(|(shard, _)| !shard.slots.is_empty());
-        // In-sync sets are stored by the cluster's masters. If any master lacks support, replicas may never be able to
-        // join.
+        // A change to an in-sync set takes effect only after a majority of the cluster's masters have stored it. If any
+        // master does not support synchronous replication, replicas may therefore never be able to join a set.
         let mut masters = with_slots().filter_map(|(_, answers)| answers.master.as_ref());
         let stores_sets = masters.all(|master| SyncReplicationInfo::is_supported(master.info));
         let can_join = |replica: &NodeInfo<'_>| {
@@ -138,8 +138,9 @@ impl Findings {
             self.check_master(answers);
             self.warnings.extend(different_modes(answers));
             let Some(master) = answers.sync_master() else { continue };
-            // Use the lower count: a linked replica may be chained to another replica, and `connected_slaves` may
-            // include a tool.
+            // Estimate the number of direct replicas as the lower of two counts, because each can be too high: `linked`
+            // includes replicas of replicas, and `connected_slaves` includes tools that connect as a replica, such as a
+            // backup.
             let linked = answers.replicas.iter().filter(|replica| replica.is_linked()).count() as u64;
             let replicas = linked.min(master.info.number("connected_slaves").unwrap_or(0));
             let address = &master.address;

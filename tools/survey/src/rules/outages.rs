@@ -26,8 +26,8 @@ pub(super) fn problems(overview: &Overview, layout: &Layout, targets: &Targets) 
         let is_outage = serves_clients && node.state != State::Refused && !is_cut_off(node);
         let severity = if is_outage { Severity::Critical } else { Severity::Warning };
         let own = layout.view.view.by_id(&node.id);
-        // A stale entry does not fail the check: another node has taken over its address, and the cluster does not
-        // consider it failed.
+        // A CLUSTER NODES entry is flagged `noaddr` when a different node answers at its address. Such a leftover entry
+        // does not make `balas cluster check` fail, unless the cluster also flags it as failing.
         let is_forgotten = own.is_some_and(|own| own.is("noaddr") && !own.is_suspected());
         let verdict =
             if node.state == State::Up || is_forgotten { Verdict::Passes } else { Verdict::Unsettled };

@@ -31,8 +31,8 @@ impl Findings {
         findings
     }
 
-    /// Runs the failover checks. Excludes synchronous replication, which an overview checks for all kinds of
-    /// deployment.
+    /// Runs the checks that are specific to Sentinel failover. Synchronous replication is left out, because
+    /// `rules::problems` checks it for every kind of deployment and would otherwise report it twice.
     fn of_failover(group: &SentinelGroup) -> Findings {
         let mut findings = Findings::default();
         findings.problems.extend(no_master(group));

@@ -38,8 +38,8 @@ pub fn gaps<'a>(node: &'a NodeSetup, models: &NodeSetups<'a>) -> Vec<MissingSett
     differences::items(models).into_iter().filter_map(gap).collect()
 }
 
-/// Returns a reference node's `maxmemory` as a percentage, if it was configured that way. The percentage is preferred
-/// because the absolute value may not suit another machine.
+/// Finds a reference node whose `maxmemory` equals `bytes`, and returns the setting as a percentage if it was
+/// configured that way. Copying the percentage is better, because the byte count may not suit another machine.
 fn percentage_of<'a>(models: &NodeSetups<'a>, bytes: &[u8]) -> Option<&'a [u8]> {
     let (_, model) =
         models.iter().find(|(_, one)| one.get(SetupCategory::Directive, b"maxmemory") == Some(bytes))?;

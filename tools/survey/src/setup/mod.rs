@@ -148,8 +148,8 @@ impl NodeSetup {
         Ok(())
     }
 
-    /// Reads libraries and indexes, but only if INFO shows that they exist, because a node counts unknown commands as
-    /// errors.
+    /// Reads function libraries and search indexes. Each is listed only if INFO shows that some exist: the node might
+    /// otherwise lack the command, and sending it would inflate the node's error statistics.
     fn read_dataset(&mut self, info: &Info, ask: RequestFn<'_>) -> Result<(), ClientError> {
         let libraries = match info.number("number_of_libraries") {
             Some(1..) => ask(&["FUNCTION", "LIST", "WITHCODE"])?.as_ref().map(client::libraries),
@@ -169,7 +169,8 @@ impl NodeSetup {
         let index = |name: &Value| (name.text().into_bytes(), Vec::new());
         self.topics.extend(indexes.map(|all| (SetupCategory::Index, all.iter().map(index).collect())));
         let digests = Vec::from_iter(self.report.text("index_digests").split_whitespace().map(Vec::from));
-        // Pair names with digests only if the counts match, because FT._LIST omits indexes that the user may not read.
+        // INFO lists one digest per index, without names, so digests are matched to names by position. Skip this if the
+        // counts differ, which happens when FT._LIST omits indexes that the user may not read.
         if let Some(indexes) = self.topics.get(&SetupCategory::Index).filter(|all| all.len() == digests.len())
         {
             self.topics.insert(SetupCategory::Definition, indexes.keys().cloned().zip(digests).collect());
@@ -206,7 +207,8 @@ impl NodeSetup {
         (!parts.is_empty()).then(|| parts.join(" and "))
     }
 
-    /// Whether saving these categories could duplicate user definitions from an included file. See [`include_warning`].
+    /// Whether saving these categories could leave a user defined twice. In Redis and Valkey, CONFIG REWRITE writes all
+    /// users to the main config file, even those defined in an included file, and the server then fails to start.
     pub fn may_repeat_users(&self, topics: &[SetupCategory]) -> bool {
         !self.is_balas && !self.has_acl_file && !self.save_commands(topics).is_empty()
     }

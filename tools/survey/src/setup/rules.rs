@@ -103,8 +103,9 @@ pub fn parse_list(list: &Value, keyword: &str) -> SettingsByName {
 /// Normalizes rules: drops defaults that only some servers list, and sorts adjacent rules whose order does not matter.
 fn canonical(rules: &[u8]) -> Vec<u8> {
     let all = Vec::from_iter(words(rules));
-    // A selector always ends with a command rule. Unlike a key pattern, a command rule cannot contain `)`, so a
-    // trailing `)` must close the selector.
+    // Find the end of each parenthesized selector. A trailing `)` is not enough, because a key pattern can end in `)`
+    // too. ACL LIST always ends a selector with a command rule, which cannot itself contain `)`, so look for that
+    // combination.
     let ends_selector = |word: &[u8]| matches!(word, [b'+' | b'-', .., b')']);
     let parts = all.chunk_by(|last, next| !ends_selector(last) && !next.starts_with(b"(")).map(|part| {
         match &part.join(&b' ')[..] {

@@ -7,7 +7,8 @@ use keyspace::compression::{Estimator, LENGTHS, StringMetadata};
 /// Keys that use more memory than this are skipped, because their values must be longer than the compressible range,
 /// [`LENGTHS`].
 const MAX_KEY_BYTES: u64 = 2 * *LENGTHS.end() as u64;
-/// Keys with longer names than this are skipped, because the name may have been truncated.
+/// Keys with longer names than this are skipped. `SCAN ... USAGE` truncates long names, and a key cannot be read by a
+/// truncated name.
 const MAX_NAME_BYTES: usize = 1000;
 /// The maximum total size of the strings read in one pipeline. A larger string is read on its own. Replies that
 /// overflow Redis' fixed 16 KB buffer use extra memory, which could trigger evictions before the next command.
@@ -67,7 +68,7 @@ fn can_peek(info: &Info) -> bool {
     info.number("compression_enabled").is_some()
 }
 
-/// Opens a connection whose reads do not count as key accesses, if the server supports that.
+/// Opens a connection whose reads do not update the keys' LRU or LFU data, if the server supports that.
 fn connect(address: &Address, auth: &Auth, info: &Info) -> Result<Client, ClientError> {
     let mut client = Client::connect(address, auth)?;
     if info.is_in_cluster() && !info.is_master() {

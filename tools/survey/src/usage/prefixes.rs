@@ -33,7 +33,8 @@ pub(super) struct Tree {
 #[derive(Default)]
 struct Node {
     by_type: Breakdown,
-    /// An upper bound on the bytes lost when earlier nodes with this name were merged away.
+    /// An upper bound on the bytes missing from this node's total. The same prefix may have been seen earlier and
+    /// merged into a wildcard while it was small, in which case counting restarted from zero.
     lost_bytes: f64,
     children: BTreeMap<Segment, Box<Node>>,
 }
@@ -81,7 +82,8 @@ impl Node {
         }
     }
 
-    /// Merges small nodes. `is_small` receives a node and the size that it would need to keep its name in the result.
+    /// Merges the small nodes in this subtree into wildcards. `is_small` decides whether a node may be merged. Its
+    /// second argument is the size in bytes that the node needs to keep its own name in the final report.
     fn compact(&mut self, is_small: &dyn Fn(&Node, f64) -> bool) {
         if self.children.len() > 1 && is_small(self, 0.0) {
             let rest = Node { by_type: self.by_type.clone(), ..Node::default() };

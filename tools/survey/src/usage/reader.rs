@@ -44,7 +44,8 @@ struct DatabaseScan {
     wanted: u64,
     /// The keys whose size, type and TTL will be queried in the next round.
     names: Vec<Vec<u8>>,
-    /// Sampled keys that are too large to be representative.
+    /// The sampled keys that are too large to extrapolate from. Each counts as a single key, even if it is sampled
+    /// again.
     outliers: BTreeSet<Vec<u8>>,
 }
 
@@ -87,7 +88,7 @@ impl Reader {
         }
         let (Some(pass), connection) = (&self.pass, self.client.connection()) else { return Ok(false) };
         for name in &pass.names {
-            // None of these commands counts as an access. Only PTTL needs read permission for the key.
+            // None of these commands updates the key's LRU or LFU data. Only PTTL needs read permission for the key.
             connection.queue(&[&b"MEMORY"[..], b"USAGE", name, b"SAMPLES", ELEMENTS]);
             connection.queue(&[&b"TYPE"[..], name]);
             connection.queue(&[&b"PTTL"[..], name]);

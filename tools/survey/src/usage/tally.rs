@@ -64,7 +64,8 @@ impl UsageAccumulator {
         }
     }
 
-    /// Builds the report. See [`Report`] for the meaning of `certain_bytes`.
+    /// Builds the report. `certain_bytes` is the size at or above which every key was counted rather than sampled, or
+    /// `None` if there is no such guarantee.
     pub fn finish(self, certain_bytes: Option<u64>) -> Report {
         let all = self.tree.finish(&|number| printable(&self.type_names[number as usize]));
         Report {

@@ -45,7 +45,8 @@ const COLUMNS: [Column; 26] = [
 /// The columns that show synchronous replication state.
 const SYNC_COLUMNS: [&str; 4] = ["MODE", "SYNC", "WAITS", "UNACK"];
 
-/// The columns that a narrow screen drops in favor of the sync columns, or of columns that explain a problem.
+/// The columns that may be hidden on a narrow screen to make room for `SYNC_COLUMNS`, or for columns that explain a
+/// current problem, such as ERR/S.
 const LESSER_COLUMNS: [&str; 3] = ["HIT", "NET/S", "P99"];
 
 pub(super) fn table(overview: &Overview, medium: OutputTarget) -> Table {

@@ -51,7 +51,8 @@ pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
         return Vec::new();
     }
     let totals = &overview.totals;
-    // Mark partial totals, or an unreachable master would look like data loss.
+    // Append `+?` if some master's metrics are missing. Otherwise, the drop in keys and memory would look like data
+    // loss.
     let at_least = |sum: String| if totals.is_partial { format!("{sum}+?") } else { sum };
     let mut all = vec![
         ("ops/s", format::count(totals.master_ops_per_s())),

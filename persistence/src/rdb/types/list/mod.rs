@@ -81,8 +81,9 @@ fn put_nodes<I: Iterator<Item: Borrow<Node>>>(
 
 /// Splits a node so that each *ambiguous* element gets its own plain node. Returns `None` if there is no such element.
 ///
-/// An element is ambiguous if server versions disagree on how to encode its listpack backlen. A plain node has no
-/// backlen, so every version can read it.
+/// Each listpack element ends with its own length, the *backlen*. For a few element sizes, server versions encode the
+/// backlen differently, which makes such an element ambiguous. A plain node has no backlen, so every version can read
+/// it.
 fn split_at_ambiguous(node: &Node) -> Option<Vec<Node>> {
     if node.is_plain() || node.uncompressed_bytes() < AMBIGUOUS_LEN_MIN {
         return None;

@@ -129,8 +129,9 @@ fn put_group(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, kind: u8, gro
         put_len(out, pending.delivery_count);
         out.flush_if_full();
     }
-    // Older RDB types require an owner for every pending entry. Entries released by XNACK have none, so they are
-    // assigned to a consumer with an empty name, which sorts first.
+    // Older RDB types require an owner for every pending entry. Entries released by XNACK have none, so assign them to
+    // a consumer with an empty name, adding that consumer if necessary. The empty name sorts first, so the loop below
+    // gives these entries to the first consumer.
     let mut orphans = if kind < kind::STREAM_LISTPACKS_5 { group.released_len() } else { 0 };
     let stand_in = (orphans > 0 && group.consumer(b"").is_none()).then(Consumer::default);
     put_len(out, (group.consumer_count() + usize::from(stand_in.is_some())) as u64);

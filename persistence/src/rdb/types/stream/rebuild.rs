@@ -50,8 +50,11 @@ impl<'s> StreamRebuilder<'s> {
         }
     }
 
-    /// Emits placeholders for pending IDs up to and including `end`. Skips any placeholder that would contradict the
-    /// stream's metadata, which is possible if XSETID changed the metadata.
+    /// Emits placeholders for pending IDs up to and including `end`.
+    ///
+    /// XSETID may have changed the metadata so that it no longer accounts for a removed entry. A placeholder is
+    /// therefore skipped if deleting it would raise the maximum deleted ID, or if adding it would make the stream
+    /// longer than its "entries added" count.
     fn placeholders_up_to(&mut self, out: &mut StreamingBuffer<'_, '_>, end: StreamId) {
         while let Some(&id) = self.pending.first().filter(|&&id| id <= end) {
             self.pending.pop_first();

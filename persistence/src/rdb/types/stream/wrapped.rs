@@ -7,7 +7,7 @@ use keyspace::types::stream::{IdmpLimits, IdmpKey, StreamId, StreamValue};
 
 impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
     /// Emits the commands that restore a stream's IDMP (idempotency) records and the pending entries released by XNACK.
-    /// See [`CommandWrapper::release`] for `with_fallback`.
+    /// If `with_fallback` is set, a server without XNACK assigns the released entries to a consumer with an empty name.
     pub fn whole_state(&mut self, stream: &StreamValue, with_fallback: bool) {
         for (name, group) in stream.groups() {
             let released: Vec<_> =
@@ -43,7 +43,8 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
         ]);
     }
 
-    /// Emits XIDMPRECORD, which maps a message to its entry ID.
+    /// Emits XIDMPRECORD, which records that an idempotent message was added as `entry`, so that a retry is recognized
+    /// as a duplicate.
     pub fn record(&mut self, message: IdmpKey<'_>, entry: StreamId) {
         let (key, text) = (self.key, &mut [0; StreamId::TEXT_LEN]);
         self.attempt(&[b"XIDMPRECORD", key, message.producer, message.idempotent_id, entry.text(text)]);
@@ -71,8 +72,9 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
         }
     }
 
-    /// Replicates removals from the middle of a stream by an ACKED trim, which skips unacknowledged entries. Older
-    /// servers fall back to XDEL, which has the side effect of changing `max-deleted-entry-id`.
+    /// Emits the commands that remove `ids`, which a trim with the ACKED option removed on this server. Such a trim
+    /// keeps unacknowledged entries, so it can remove entries from the middle of the stream. Servers without ACKED fall
+    /// back to XDEL, which has the side effect of changing `max-deleted-entry-id`.
     ///
     /// Requires: `ids` is sorted.
     pub fn trim_acknowledged(&mut self, ids: &[StreamId]) {

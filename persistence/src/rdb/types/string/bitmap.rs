@@ -21,8 +21,9 @@ pub(super) fn decode(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<u8>, Rd
     string.map_or_else(|| decoder.corrupt("Roaring bitmap integrity check failed."), Ok)
 }
 
-/// Reads the portable 64-bit Roaring format: a count, then a 32-bit prefix and a bitmap for each bucket. Returns `None`
-/// if any prefix is nonzero.
+/// Reads the portable 64-bit Roaring format: a count, then a prefix and a bitmap for each bucket. The prefix holds the
+/// high 32 bits of the bucket's bit offsets. Returns `None` if any prefix is nonzero, because such offsets exceed the
+/// maximum string length.
 fn low_bits(portable: &[u8]) -> Option<RoaringBitmap> {
     let (count, mut rest) = portable.split_first_chunk()?;
     let bits = match u64::from_le_bytes(*count) {

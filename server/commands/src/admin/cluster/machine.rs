@@ -17,8 +17,10 @@ pub(super) fn settled_for_change<'a>(cx: &mut Cx<'a>) -> Result<&'a Cluster, Rep
     Ok(cluster)
 }
 
-/// Like [`settled_for_change`], for read-only commands. The new state is published before the reply, so if a client
-/// sees that the cluster is up, its next command is served.
+/// Returns the cluster for a read-only command, after applying any pending decisions. Without this, CLUSTER INFO could
+/// report that the cluster is up while the old routing table still rejects the client's next command.
+///
+/// Applying decisions needs exclusive access, so this may return `NEEDS_EXCLUSIVE` to have the command rerun with it.
 pub(super) fn settled_for_reading<'a>(cx: &mut Cx<'a>) -> Result<&'a Cluster, ReplyError> {
     let cluster = require_cluster(cx)?;
     if cx.exclusive.is_some() {

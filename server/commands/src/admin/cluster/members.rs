@@ -112,7 +112,8 @@ fn follow_failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         && let Ok(cluster) = require_cluster(cx)
         && named.and_then(NodeId::parse) == Some(cluster.view(|machine| machine.my_id()))
     {
-        // Ignore errors: the replication stream is still valid, and an automatic failover will follow.
+        // Ignore a failure to start the failover. It does not affect the replicated data, and an automatic failover
+        // will follow once the master has exited.
         let _ = cluster.with(|machine, bus| machine.failover(bus, FailoverMode::Force));
     }
     cx.reply.ok();

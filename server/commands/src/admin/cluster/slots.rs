@@ -26,7 +26,8 @@ fn parse_slot_ranges(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<Slot>, Repl
                 "ERR start slot number {start} is greater than end slot number {end}"
             )));
         }
-        // A longer list must contain a duplicate, which all callers reject. Stop there to bound the allocation.
+        // A list of more than `SLOT_COUNT` slots must contain a duplicate, which all callers reject. Stop adding slots
+        // at that point, to bound the allocation.
         if slots.len() <= SLOT_COUNT {
             slots.extend((start.get()..=end.get()).filter_map(Slot::new));
         }

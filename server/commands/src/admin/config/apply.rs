@@ -47,8 +47,8 @@ pub(super) fn replace(
             failure.name
         ));
         config.replace(proof, old);
-        // Leave `SetDefaultPassword` out of the rollback. It has not run, so there is nothing to undo, and running it
-        // would remove passwords added with ACL SETUSER.
+        // Roll back by rerunning the actions with the old settings, except for `SetDefaultPassword`. That action comes
+        // last, so it has not run, and running it now would remove passwords added with ACL SETUSER.
         reactions.remove(&ApplyAction::SetDefaultPassword);
         let _ = perform_all(cx, &reactions, &after, &before);
         return Err(failure);

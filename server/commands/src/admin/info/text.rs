@@ -9,7 +9,8 @@ use std::fmt::{Display, Write};
 #[derive(Default)]
 pub(super) struct InfoWriter {
     text: String,
-    /// The separator to write before the next metric, while a group is being written on a single line.
+    /// The separator to write before the next metric in a line of several, such as `db0:keys=1,expires=0`. `None`
+    /// outside such a line.
     separator: Option<&'static str>,
 }
 

@@ -1,7 +1,8 @@
 //! The commands that create Bloom filters and add items.
 //!
-//! A new filter is logged as BF.LOADCHUNK with its header, so that replicas and AOF replay create an identical filter
-//! regardless of their own settings. Items that were refused are not logged.
+//! A new filter is propagated as BF.LOADCHUNK with its header, so that replicas and AOF replay create an identical
+//! filter regardless of their own settings. Items that could not be added, for example because the filter is full, are
+//! not propagated.
 
 use super::{NOT_FOUND, WRITES};
 use crate::common::prelude::*;
@@ -184,8 +185,8 @@ fn add_items(
         cx.keys.unchanged();
     }
     match &refusal {
-        // A Redis master logs the command even if the filter is full. The item was refused on the master too, so this
-        // is not a replication error.
+        // A Redis master propagates the command even if the filter is full. The item was refused on the master too, so
+        // this is not a replication error.
         Some(error) if must_obey && *error == NON_SCALING => cx.reply.boolean(false),
         Some(error) if replies == ReplyShape::One && !has_changed => return Err(error.clone()),
         Some(error) => {

@@ -61,7 +61,7 @@ fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Logs the deletion and publishes the events for an HSETEX whose expiry time is in the past.
+/// Propagates an HDEL and publishes the keyspace events for an HSETEX whose expiry time is in the past.
 fn end_with_past_time(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>) {
     let names: ArgVec = pairs.pairs().map(|(name, _)| name).collect();
     cx.keys.rewrite_with(&[b"HDEL", key], names.as_argv());
@@ -137,7 +137,8 @@ fn hgetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if changes == 0 {
         return Ok(());
     }
-    // It is safe to log all named fields: any that are missing here are also missing on replicas.
+    // It is safe to propagate all named fields, not just the changed ones: any that are missing here are also missing
+    // on replicas.
     if removes {
         cx.keys.rewrite_with(&[b"HDEL", key], fields);
         publish_expired::<HashValue>(cx, key, changes, changed.names());

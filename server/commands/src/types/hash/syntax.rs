@@ -28,7 +28,8 @@ const COUNT_MISMATCH: ReplyError =
 pub(crate) const INVALID_COUNT: ReplyError =
     ReplyError::fixed("ERR numfields should be greater than 0 and match the provided number of fields");
 
-/// Whether Valkey's parsing rules apply. They accept everything that a Redis or Valkey master sends.
+/// Whether Valkey's parsing rules apply. They are also used for all commands from the master or the AOF, because they
+/// accept everything that either Redis or Valkey propagates.
 fn follows_valkey(cx: &Cx<'_>) -> bool {
     cx.settings.identity == Identity::Valkey || cx.session.must_obey()
 }

@@ -22,7 +22,8 @@ impl TypeCommands for HashValue {
         self.expires().then(|| dump_fields(self, compress))
     }
 
-    /// Logs field TTLs as commands. Redis and Valkey serialize them differently, but accept the same command.
+    /// Propagates the field TTLs of a restored hash as HPEXPIREAT commands. Redis and Valkey encode these TTLs
+    /// differently in a RESTORE payload, but both accept that command.
     fn log_restored(cx: &mut Cx<'_>, key: &[u8]) {
         log_all_times::<Self>(cx, key);
     }

@@ -11,7 +11,8 @@ pub(super) fn of(cx: &Cx<'_>) -> Budget {
     if cx.session.must_obey() { Budget::unlimited() } else { Budget::default() }
 }
 
-/// The budget of a multi-key command. Each document adds to the budget only once, even if its key is repeated.
+/// The budget of a multi-key command. Each document raises the budget in proportion to its size, but only once, so that
+/// repeating a key does not allow more work.
 pub(super) struct MultiKeyBudget<'k> {
     pub budget: Budget,
     seen: HashSet<&'k [u8]>,

@@ -65,7 +65,7 @@ pub(super) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Returns all matches, or only the first for a legacy path.
+/// Returns all matches, or only the first for a legacy path (one that does not start with `$`).
 fn select<'a>(
     root: &'a Value,
     path: &Path,
@@ -115,7 +115,8 @@ fn expanded(
     Ok(())
 }
 
-/// JSON.MGET. A per-key error becomes a null. The command fails only if its budget is exhausted.
+/// JSON.MGET. A per-key error becomes a null. The command fails only if evaluating the path exceeds its work limit
+/// (`Budget`).
 fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let last = args.argv().len() - 1;
     let path = Path::parse(args.argv().get(last)).ok();

@@ -13,7 +13,7 @@ const NO_OBJECT: ReplyError = ReplyError::of_state("ERR Path does not exist or n
 
 /// The errors that a command returns in each case. `None` means a null reply.
 struct ErrorReplies {
-    /// The key is missing. Index 0 is for a legacy path, and index 1 for a `$` path.
+    /// The key is missing. Index 0 is for a legacy path (no leading `$`), and index 1 for a `$` path.
     no_key: [Option<ReplyError>; 2],
     /// A legacy path has no match. If this is `None`, an invalid path also gets a null reply.
     no_match: Option<ReplyError>,
@@ -60,7 +60,8 @@ fn inspect(
     Ok(())
 }
 
-/// Like [`inspect`], for a command that replies with numbers.
+/// Replies with the integer that `number` computes for each match. `number` returns `None` if the match has the wrong
+/// type.
 fn measure(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -232,7 +233,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
     .syntax("key:key path value [range{start:integer [stop:integer]}]"),
     row::json("json.debug", -2, flags!(READONLY), debug)
-        // Declare the key, although Redis does not. Clients that follow Redis may send this command to any node.
+        // Declare the key so that it is locked, routed and checked against ACLs. Redis declares no key for this
+        // command, so cluster clients written for Redis may send it to any node.
         .keys(&[KeySpec::keyword("MEMORY", 1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
         .summary("Returns the memory usage of the JSON values at a path.")

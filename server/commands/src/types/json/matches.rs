@@ -25,7 +25,8 @@ pub(super) struct MatchUpdate<'a> {
 /// The result for each match, in order. A match of the wrong type has `None`.
 pub(super) struct MatchResults<R> {
     pub all: Vec<Option<R>>,
-    /// The index of the last match that was changed. The reply for a legacy path contains only this result.
+    /// The index of the last match that was changed. The reply for a legacy path (one that does not start with `$`)
+    /// contains only this result.
     last: Option<usize>,
     pub is_legacy: bool,
 }

@@ -32,9 +32,10 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             let mut locations = path.locate(root, budget.with(root)).map_err(error)?;
             Location::keep_outermost(&mut locations);
             if is_in_doubt && Location::empty_the_root(&locations, root) {
-                // It is unknown whether the server that logged this command deleted the emptied key. On a replica, fail
-                // the command, so that a full sync can fetch the correct result. AOF replay has no such fallback, and
-                // can only record the ambiguity.
+                // This command empties the document. Redis 8.8 then deletes the key, but some servers keep it, and it
+                // is unknown which kind first ran the command. On a replica, fail the command, so that a full sync can
+                // fetch the correct result. AOF replay has no such fallback, so it only records the ambiguity for a
+                // warning.
                 if !is_from_file {
                     return Err(MAY_BE_KEPT);
                 }

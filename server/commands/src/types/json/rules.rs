@@ -1,6 +1,8 @@
-//! Chooses Redis' or Valkey's [`JsonSemantics`] for each JSON command, and logs writes so that replicas and the AOF
-//! reproduce the same document. A logged command can carry a *mark* ([`SemanticsMark`]): the letter case of its name
-//! encodes which semantics it ran with.
+//! Chooses Redis' or Valkey's [`JsonSemantics`] for each JSON command.
+//!
+//! The same write can produce different documents under the two semantics, so replicas and AOF replay must know which
+//! was used. When a command is *logged* (propagated to the AOF and replicas), it can therefore carry a *mark*
+//! ([`SemanticsMark`]). The mark is encoded in the letter case of the command name, which other servers ignore.
 //!
 //! | command source | semantics are chosen by |
 //! |---|---|

@@ -50,8 +50,8 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
     Ok(())
 }
 
-/// Whether a non-finite result must be reported as an overflow. Redis reports an overflow if the number is in an array
-/// stored as doubles.
+/// Whether a non-finite result must be reported as an overflow. Redis stores some all-numeric arrays as packed doubles,
+/// and returns its overflow error instead of the usual one for a number in such an array.
 fn is_overflow(cx: &mut Cx<'_>, key: &[u8], location: &Location) -> bool {
     let document = cx.keys.find_typed::<JsonValue>(key).ok().flatten();
     document.is_some_and(|document| document.root().is_among_doubles(location))

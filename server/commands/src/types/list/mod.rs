@@ -251,7 +251,7 @@ fn ltrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, start, stop) = (args.key()?, args.i64()?, args.i64()?);
     let list = cx.keys.typed_mut::<ListValue>(key)?;
     if let Some(removed) = list.map(|mut list| list.trim(start, stop, &cx.settings.limits)) {
-        // As in Redis, clients are notified even if LTRIM removed nothing.
+        // As in Redis, the key counts as modified for WATCH and client-side caching even if LTRIM removed nothing.
         if removed == 0 {
             cx.keys.record_changes();
         }

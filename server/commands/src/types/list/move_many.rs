@@ -1,4 +1,5 @@
-//! LMOVEM and BLMOVEM. They are logged as a pop and a push, which all replicas support.
+//! LMOVEM and BLMOVEM, which move several elements between lists. They are propagated as a pop and a push, because
+//! older replicas lack these commands.
 
 use super::{end, pop_event, push_event, wait};
 use crate::common::prelude::*;
@@ -59,7 +60,8 @@ impl<'a> MoveArgs<'a> {
             return Ok(());
         }
         cx.keys.find_typed::<ListValue>(to)?;
-        // As with LMOVE, clients are notified about the destination first.
+        // Record the write to the destination before changing the source, so that clients are notified about the two
+        // keys in the same order as for LMOVE.
         cx.keys.note_write(cx.keys.db(), to);
         let mut source = cx.keys.get_or_create::<ListValue>(from)?;
         let mut moved: Vec<_> =
@@ -82,14 +84,15 @@ impl<'a> MoveArgs<'a> {
         Ok(())
     }
 
-    /// Logs the move as a pop and a push. `is_all` is true if all of the source's elements were moved.
+    /// Propagates the move as a pop and a push. `is_all` is true if all of the source's elements were moved.
     fn log(&self, cx: &mut Cx<'_>, pushed: &[Vec<u8>], is_all: bool) {
         let (name, far_end) =
             if self.to_end == End::Head { (b"LPUSH", End::Tail) } else { (b"RPUSH", End::Head) };
         let push: Vec<&[u8]> = [name, self.to].into_iter().chain(pushed.iter().map(Vec::as_slice)).collect();
         let count = pushed.len().to_string();
         let pop = |end| vec![wait::name(end), self.from, count.as_bytes()];
-        // When a whole list moves onto itself, push first. Otherwise, the key would be deleted and lose its expiry.
+        // When a whole list moves onto itself, push first. Popping first would briefly empty the list on a replica,
+        // which would delete the key and lose its expiry.
         let commands =
             if is_all && self.from == self.to { [push, pop(far_end)] } else { [pop(self.from_end), push] };
         commands.iter().for_each(|command| cx.keys.rewrite(command));

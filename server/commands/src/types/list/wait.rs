@@ -1,4 +1,5 @@
-//! Blocking list commands. They are logged as their non-blocking equivalents, such as LPOP for BLPOP.
+//! Blocking list commands. They are propagated to the AOF and replicas as their non-blocking equivalents, such as LPOP
+//! for BLPOP.
 
 use super::{end, move_element, pop_event, pop_many};
 use crate::common::prelude::*;

@@ -30,8 +30,8 @@ fn sets<'k>(keys: &'k mut Keys<'_>, names: &[&[u8]]) -> Result<Vec<Option<Ref<'k
     Ok(held.collect())
 }
 
-/// Returns the unexpired members of each set. Repeats of the first key share one reference, so that [`intersect`] can
-/// skip them.
+/// Returns the unexpired members of each set. If the first key is repeated, all its occurrences get the same reference,
+/// so that [`intersect`] can detect them by address and avoid intersecting a set with itself.
 fn live<'k>(
     sets: &'k [Option<Ref<'_, SetValue>>],
     names: &[&[u8]],
@@ -252,8 +252,9 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str
     store_timed(cx, to, result, &expiries, event)
 }
 
-/// Stores a result computed from sets with member TTLs. Logs the result instead of the command, because a replay on a
-/// replica or from the AOF would include expired members.
+/// Stores a result computed from sets with member TTLs, and propagates that result instead of the command. The inputs
+/// may still hold expired members, which were skipped here. Replicas and AOF replay ignore expiry, so rerunning the
+/// command would include those members.
 #[cold]
 fn store_timed(
     cx: &mut Cx<'_>,

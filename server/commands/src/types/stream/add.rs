@@ -72,7 +72,8 @@ impl<'a> Options<'a> {
     }
 
     /// Validates the trimming options and returns the trim to perform, if any. `obeyed` means that the command comes
-    /// from the master or the AOF. Such a command has an exact threshold, so LIMIT is ignored.
+    /// from the master or the AOF. Its threshold was then rewritten to the exact result of the original trim, which
+    /// already reflects LIMIT, so LIMIT is ignored.
     fn trim(&self, is_add: bool, obeyed: bool, limits: &Limits) -> Result<Option<TrimOptions>, ReplyError> {
         let refuse = |text| Err(ReplyError::fixed(text));
         if self.to.is_none() && self.limit.is_some_and(|limit| limit > 0) {
@@ -190,8 +191,9 @@ fn add_with_options(
     };
     if let Some(message) = message.filter(|_| entry.id == NewId::Auto && !is_new) {
         let known = stream.idempotency().and_then(|records| records.find(message));
-        // A propagated XADD that added an entry has an explicit ID, so a `*` from the master or the AOF indicates a
-        // duplicate, even if the idempotency record has already expired on this node.
+        // An XADD that adds an entry is propagated with the generated ID in place of `*`. So if a `*` arrives from the
+        // master or the AOF, the original command was rejected as a duplicate. Treat it as one here too, even if this
+        // node's record of the earlier message has expired.
         if known.is_some() || cx.session.must_obey() {
             stream.idempotency_mut().count_duplicate();
             report_duplicate(cx, key, message, known);
@@ -234,8 +236,8 @@ fn report_duplicate(cx: &mut Cx<'_>, key: &[u8], message: IdmpKey<'_>, entry: Op
     report_change(cx, key);
     let Some(entry) = entry else { return cx.reply.null() };
     reply_id(&mut cx.reply, entry);
-    // Propagate the duplicate to advance the client's replication offset past the original entry. A subsequent WAIT
-    // then waits until that entry is replicated.
+    // A client that retries an XADD may then call WAIT, expecting it to cover the original entry. WAIT only covers the
+    // replication stream up to this connection's last write, so propagate a command for the duplicate too.
     log::wrapped(cx, key, |log| log.count_duplicate(message, entry));
 }
 
@@ -304,8 +306,8 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if trimmed.count() > 0 {
             cx.keys.changed_by(trimmed.count() as usize, key, EventClasses::STREAM, "xtrim");
         } else {
-            // Only pending references to already deleted entries changed. As with XACK, this triggers neither WATCH nor
-            // an event.
+            // No entry was trimmed. At most, IDs of previously deleted entries were removed from pending entries lists.
+            // As with XACK, this triggers neither WATCH nor a keyspace event.
             cx.keys.changed_quietly(trimmed.acknowledged.len());
         }
         cx.keys.effects().keep_out_of_log();
@@ -349,7 +351,8 @@ fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let stream = cx.keys.stream_mut(key)?.ok_or(ReplyError::NO_SUCH_KEY)?;
     let groups_changed = stream.set_id(last_id, entries_added, max_deleted).map_err(state_error)?;
     if groups_changed {
-        // Log the group changes explicitly, because Redis' XSETID does not update groups.
+        // Setting the ID also adjusted some consumer groups. Redis' XSETID does not do that, so propagate the groups'
+        // new positions explicitly for Redis replicas.
         cx.keys.rewrite(&args.argv().iter().collect::<Vec<_>>());
         super::log::progress_of_all(cx, key);
     }

@@ -151,8 +151,9 @@ fn xgroup_delconsumer(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let group = group_mut(cx, key, name)?;
     let pending = group.remove_consumer(consumer);
     if pending.is_some() {
-        // A replica without XNACK support assigns released entries to the consumer with the empty name. If that
-        // consumer is being deleted, propagate the released entries again so that the replica keeps them.
+        // Entries released by XNACK are pending but have no owner. A replica without XNACK support stores them under
+        // the consumer with the empty name, so deleting that consumer would drop them there. In that case, propagate
+        // the released entries again after the deletion.
         let released = consumer.is_empty().then(|| group.released()).into_iter().flatten();
         let released: Vec<_> = released.map(|(id, pending)| (id, pending.delivery_count)).collect();
         if !released.is_empty() {

@@ -1,4 +1,7 @@
-//! XCFGSET and XIDMPRECORD, and the options IDMP and IDMPAUTO of XADD.
+//! Idempotent stream writes: XCFGSET, XIDMPRECORD, and the IDMP and IDMPAUTO options of XADD.
+//!
+//! A stream keeps an *idempotency record* for each recent message, which maps its producer and message ID to the entry
+//! that it created. XADD uses these records to detect duplicates.
 
 use super::log;
 use super::*;
@@ -86,8 +89,8 @@ fn xcfgset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// XIDMPRECORD. A command from the master or the AOF may refer to a deleted entry, or replace a record that has not
-/// expired here yet.
+/// XIDMPRECORD: adds an idempotency record for an existing entry. Checks are relaxed for the master and the AOF, whose
+/// command may refer to a deleted entry, or replace a record that has not expired on this node yet.
 fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let message = IdmpKey { producer: args.bytes()?, idempotent_id: args.bytes()? };
@@ -120,7 +123,8 @@ fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Records a change to the idempotency records or their limits, without triggering WATCH. The caller logs the change.
+/// Counts a change to the idempotency records or their limits, without triggering WATCH. Suppresses propagation of the
+/// running command, so the caller must propagate the change itself.
 pub(super) fn report_change(cx: &mut Cx<'_>, key: &[u8]) {
     cx.keys.note_extended_stream(key);
     cx.keys.changed_quietly(1);

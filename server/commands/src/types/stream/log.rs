@@ -1,5 +1,6 @@
-//! Logs consumer group changes to the AOF and the replication stream. The logged commands set the resulting state
-//! directly, so replay does not depend on the current time.
+//! Propagates consumer group changes. In this module, to *log* a command means to append it to the AOF and the
+//! replication stream. The logged commands set the resulting state directly, so replay does not depend on the current
+//! time.
 
 use super::*;
 use keyspace::types::stream::{AcksByGroup, Group as ConsumerGroup, TrimResult};
@@ -30,7 +31,7 @@ impl GroupPosition {
         GroupPosition { last_id: group.last_id(), entries_read: group.entries_read() }
     }
 
-    /// Calls `log` with the command that sets this progress.
+    /// Calls `log` with the XGROUP SETID command that moves a group to this position.
     fn with_command(self, key: &[u8], group: &[u8], log: impl FnOnce(&[&[u8]])) {
         let mut id = [0; StreamId::TEXT_LEN];
         let mut read = itoa::Buffer::new();
@@ -65,7 +66,8 @@ pub(super) fn claim(cx: &mut Cx<'_>, key: &[u8], group: &[u8], owned: &PendingEn
 
 /// Logs the first delivery of entries, which makes them pending.
 ///
-/// Balas infers the group's read count from the XCLAIM commands. Redis does not, so XGROUP SETID is logged after them.
+/// Each entry is logged as an XCLAIM. A Balas replica infers the group's `entries-read` counter from those commands,
+/// but a Redis replica does not, so an XGROUP SETID follows to set it.
 pub(super) fn delivery(
     cx: &mut Cx<'_>,
     key: &[u8],

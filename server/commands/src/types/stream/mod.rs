@@ -1,9 +1,10 @@
 //! The stream commands.
 //!
-//! Changes to consumer groups are logged as their results ([`log`]): XCLAIM for entries that were delivered or claimed,
-//! XGROUP SETID for how far the group has read, and XGROUP CREATECONSUMER. Commands and options added in Redis 8 are
-//! logged as equivalent older commands. If there is no equivalent, they are [wrapped](persistence::aof::wrapped) in
-//! EVAL.
+//! Changes to consumer groups are propagated to the AOF and replicas as their results (see [`log`]): XCLAIM for entries
+//! that were delivered or claimed, XGROUP SETID for how far the group has read, and XGROUP CREATECONSUMER.
+//!
+//! Commands and options added in Redis 8 are propagated as equivalent older commands. If there is no equivalent, they
+//! are [wrapped](persistence::aof::wrapped) in an EVAL that ignores errors, so that older replicas skip them.
 
 mod add;
 mod budget;

@@ -100,9 +100,9 @@ fn min_idle_ms(args: &mut Args<'_>, is_group: bool) -> Result<i64, ReplyError> {
     }
 }
 
-/// Returns the position of the first key according to the command's key spec, which determines the slots that are
-/// locked. This differs from the parsed position if GROUP follows other options and the group or consumer is named
-/// "streams".
+/// Returns the position of the first key according to the command's key spec, which simply searches for the word
+/// STREAMS. That search stops too early if GROUP follows other options and the group or consumer is named "streams".
+/// The wrong slots are then locked, so the caller rejects the command if this differs from the parsed position.
 fn first_key(args: &Args<'_>, is_group: bool) -> usize {
     let skipped = if is_group { 4 } else { 1 };
     let found = args.argv().iter().skip(skipped).position(|word| word.eq_ignore_ascii_case(b"STREAMS"));
@@ -169,7 +169,7 @@ fn read(cx: &mut Cx<'_>, args: &mut Args<'_>, is_group: bool) -> HandlerResult {
         };
         served += usize::from(found);
     }
-    // Do not log the command itself, because its deliveries have already been logged separately.
+    // Do not propagate the command itself: its deliveries have already been propagated as XCLAIM and XGROUP commands.
     cx.keys.effects().keep_out_of_log();
     match served {
         0 => wait(cx, &query, &after),
@@ -315,8 +315,8 @@ fn claim_and_deliver(
     reader: GroupConsumer<'_>,
     query: &ReadArgs<'_>,
 ) -> Result<bool, ReplyError> {
-    // Deliver nothing on a retry while writes are paused. This can happen because a timer, not just a write, can
-    // trigger the retry.
+    // A blocked command is normally retried by a write, so never during a write pause. With CLAIM, a timer can also
+    // trigger the retry. Delivering entries modifies the group, so deliver nothing if writes are paused.
     if cx.is_retry && cx.server.data.are_writes_paused() {
         return Ok(false);
     }

@@ -397,8 +397,10 @@ fn run_ops(ops: &[(BitfieldSpec, BitfieldOp)], bytes: &mut [u8], replies: &mut V
 /// An inclusive bit range, and the BITFIELD operations that fall within it.
 type BitfieldOpGroup<'a> = ((u64, u64), &'a [(BitfieldSpec, BitfieldOp)]);
 
-/// Groups consecutive operations with nearby offsets, so that the bytes between groups are not copied if the string is
-/// shared. Field offsets become relative to the first byte of their group.
+/// Groups consecutive operations with nearby offsets. Field offsets become relative to the first byte of their group.
+///
+/// Each group is edited as one byte range. If the string is shared copy-on-write, for example with a snapshot, editing
+/// a range copies it, so separate groups avoid copying the untouched bytes between them.
 fn steps(ops: &mut [(BitfieldSpec, BitfieldOp)]) -> impl Iterator<Item = BitfieldOpGroup<'_>> {
     const NEAR_BITS: u64 = 8 * keyspace::entry::INLINE_MAX as u64;
     ops.chunk_by_mut(|(a, _), (b, _)| a.at.abs_diff(b.at) <= NEAR_BITS).map(|ops| {

@@ -8,7 +8,8 @@ use std::borrow::Cow;
 
 /// The number of bytes combined per step, small enough for the result to stay in the CPU cache.
 const CACHED_PIECE: usize = 1024;
-/// The step size if any source is not a plain string, large enough that a compressed string is decoded only once.
+/// The number of bytes combined per step if any source is not stored as plain contiguous bytes. It equals the maximum
+/// length of a compressed string, so each such string is decompressed only once.
 const DECODED_PIECE: usize = *keyspace::compression::LENGTHS.end();
 
 #[derive(Clone, Copy, PartialEq)]

@@ -57,7 +57,7 @@ fn incrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         None => cx.keys.insert(key, NewValue::Plain(&text), None),
     }
     cx.keys.changed(key, EventClasses::STRING, "incrbyfloat");
-    // Log the result, because floating-point arithmetic may differ between machines.
+    // Propagate the result as a SET, because floating-point arithmetic may differ between machines.
     cx.keys.rewrite(&[b"SET", key, &text, b"KEEPTTL"]);
     cx.reply.bulk(&text);
     Ok(())

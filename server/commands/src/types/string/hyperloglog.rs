@@ -53,7 +53,7 @@ fn pfadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     cx.keys.changed_by(changes, key, EventClasses::STRING, "pfadd");
     if let Some(added) = corrupt_at {
-        // As in Redis, the elements added before the error are kept, so they must be logged for replicas and the AOF.
+        // As in Redis, the elements added before the error are kept, so propagate a PFADD of just those elements.
         if changes > 0 {
             let words = [&b"PFADD"[..], key].into_iter().chain(elements.take(added));
             cx.keys.rewrite(&Vec::from_iter(words));

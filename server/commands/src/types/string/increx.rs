@@ -25,7 +25,7 @@ trait Number: Copy {
     fn plus(self, other: Self) -> Option<Self>;
     /// Returns `self - old`, the increment that was actually applied.
     fn increment_from(self, old: Self) -> Result<Self, ReplyError>;
-    /// Stores and logs the number.
+    /// Stores the number at `key`, and propagates it to the AOF and replicas as a SET.
     fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: Expiry);
     fn reply(self, reply: &mut Reply<'_>);
 }

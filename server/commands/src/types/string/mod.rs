@@ -1,8 +1,9 @@
 //! The commands that read and write whole strings. The submodules hold the other string commands, including those for
 //! bitmaps and HyperLogLogs.
 //!
-//! To *send a string directly* is to queue a reference to it instead of copying it into the reply buffer. A *patched*
-//! string was modified while shared, so its changes are stored as patches over an unmodified base string.
+//! To *send a string directly* is to queue a reference to it instead of copying it into the reply buffer. A string is
+//! *shared* while such a reference, a snapshot or another key also holds it, and cannot then be changed in place. A
+//! *patched* string was modified while shared, so its changes are stored as patches over an unmodified base string.
 
 mod bitmap;
 mod bitop;
@@ -40,7 +41,8 @@ pub(super) fn reply_value(cx: &mut Cx<'_>, key: &[u8]) -> Result<bool, ReplyErro
     reply_or_send(cx, key, false)
 }
 
-/// Like [`reply_value`]. If `sends_directly` is set, a large string is sent without copying it into the reply buffer.
+/// Replies with the string at `key`, or null. Returns whether the key exists. If `sends_directly` is set, a large
+/// string is sent without copying it into the reply buffer.
 #[inline]
 fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bool, ReplyError> {
     let takes_compressed = sends_directly || cx.takes_compressed_strings();
@@ -86,8 +88,9 @@ pub(super) fn large_part(
     large_part_of(entry.object_arc()?, session, range)
 }
 
-/// Returns a reference to part of a compressed string, if the reply may have to wait in the output queue. This defers
-/// decompression, because a queued uncompressed copy would use as much memory as several compressed keys.
+/// Returns a reference to part of a compressed string, if the reply may have to wait in the client's output queue. The
+/// string is then decompressed only when it is sent. An uncompressed copy would take several times as much memory while
+/// it waits.
 pub(super) fn compressed_part(
     entry: &Entry,
     reply: &Reply<'_>,
@@ -137,8 +140,8 @@ fn reply_in_pieces(
     sends_directly: bool,
 ) {
     reply.bulk_head(string.len());
-    // Reference the base string only if it is already shared. Adding a reference to an unshared base would prevent the
-    // patches from being merged into it.
+    // Patches can be merged into the base string only while nothing else references it. So send parts of the base
+    // directly only if it is already shared. If it is not, a new reference would block that merge.
     let base = string.shared_base().filter(|_| sends_directly);
     let mut at = 0;
     for piece in string.pieces(0..string.len()) {
@@ -176,7 +179,8 @@ pub(super) fn with_bytes<R>(
     }
 }
 
-/// Like [`with_bytes`], for a part of the string. `range` maps the string's length to the requested range.
+/// Calls `f` with part of a string, treating a missing key as empty. `range` maps the string's length to the requested
+/// range.
 pub(super) fn with_range<R>(
     value: Option<ValueRef<'_>>,
     range: impl FnOnce(usize) -> Range<usize>,

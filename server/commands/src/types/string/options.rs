@@ -48,7 +48,8 @@ impl<'a> SetOptions<'a> {
             return Ok(true);
         }
         if self.comparison.is_some() && cx.settings.identity == Identity::Redis {
-            // Look up the key an extra time, because Redis counts the comparison as a separate access.
+            // Look up the key an extra time to match Redis, where the comparison is a separate lookup that also updates
+            // the key's LRU/LFU data.
             cx.keys.find(key);
         }
         let value = cx.keys.find(key).map(Entry::value);

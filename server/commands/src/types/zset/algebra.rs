@@ -56,8 +56,8 @@ struct CombineArgs<'a> {
     names: Vec<&'a [u8]>,
     weights: Vec<f64>,
     aggregate: Aggregate,
-    /// True if the arguments include AGGREGATE COUNT, even if a later AGGREGATE overrides it. Servers before Redis 8.8
-    /// cannot parse it, so the result is logged instead of the command.
+    /// True if the arguments include AGGREGATE COUNT, even if a later AGGREGATE overrides it. Replicas older than Redis
+    /// 8.8 cannot parse that option, so the result is propagated instead of the command.
     names_count: bool,
     with_scores: bool,
     /// LIMIT of ZINTERCARD; 0 for no limit.
@@ -229,7 +229,8 @@ fn look_up(keys: &mut Keys<'_>, names: &[&[u8]]) -> HandlerResult {
 
 /// Returns the values of keys that were looked up before; `None` for those that do not exist.
 fn values<'k>(keys: &'k Keys<'_>, names: &[&[u8]]) -> Vec<Option<ValueRef<'k>>> {
-    // Treat a set with member TTLs as missing: `look_up` accepts such a set only if all of its members have expired.
+    // `look_up` rejects a set with member TTLs, unless all its members have expired, in which case the key appears to
+    // be missing. Such a set may still be stored, so treat it as missing here too.
     let is_gone = |entry: &Entry| entry.is_expired(keys.rules().now_ms) || entry.timed_fields().is_some();
     let visible = |entry: &&Entry| keys.rules().ignores_expiry || !is_gone(entry);
     names.iter().map(|name| keys.held(name).filter(visible).map(Entry::value)).collect()

@@ -51,8 +51,9 @@ impl<'a> Bounds<'a> {
         }
     }
 
-    /// For a lexicographic range, truncates `ranks` at the first member outside the bounds. `ranks` can include such a
-    /// member because a set is only in lexicographic order if all its scores are equal.
+    /// For a lexicographic range, truncates `ranks` at the first member outside the bounds. `ranks` was found by
+    /// assuming that the members are in lexicographic order, which is only guaranteed if all scores are equal. With
+    /// mixed scores, it can include members outside the bounds.
     fn trim(&self, zset: &ZSetValue, ranks: Range<usize>, reverse: bool) -> Range<usize> {
         let Bounds::Lex(range) = self else { return ranks };
         let score_at = |rank| zset.by_rank(rank).map(|(_, score)| score);

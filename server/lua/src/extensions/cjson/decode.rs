@@ -128,7 +128,8 @@ impl Decoder<'_> {
 
     fn object(&mut self, depth: usize) -> Result<Value> {
         self.check_depth(depth)?;
-        // Do not presize the table. Its size affects key order, which must match lua-cjson.
+        // Do not presize the table. Its capacity affects the order in which `pairs` visits the keys, and that order
+        // must match lua-cjson's.
         let table = self.lua.table(0, 0)?;
         let mut token = self.token()?;
         if matches!(token, Token::ObjectEnd) {

@@ -14,7 +14,8 @@ use std::path::Path;
 
 /// The `databases` setting for the trial load. It is generous, because the server's real setting is unknown.
 const DATABASES: &str = "4096";
-/// The placeholder `appenddirname` for checking a single-file AOF. It exists only in the read-only view.
+/// The placeholder `appenddirname` for checking a single-file AOF. Loading moves such a file into this directory, but a
+/// check only simulates the move in memory.
 const UNUSED_DIR: &str = "checked-aof";
 
 /// Checks an AOF and returns the exit code. When invoked as `balas check-aof` (`is_balas`), also loads a valid AOF

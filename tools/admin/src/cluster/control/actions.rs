@@ -177,7 +177,8 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &TempDeploymen
     let running_replicas = cluster.replicas_of(&goal.target).len() as u64;
     let client = &mut cluster.members[member].client;
     if client.info()?.number("connected_slaves") > Some(running_replicas) {
-        // Disconnect the replicas, or the target would keep waiting for a paused replica to acknowledge the keys.
+        // One of the target's replicas is connected but paused, and the migration would wait for it to acknowledge the
+        // imported keys. Disconnect all replicas: only the running ones will reconnect.
         client.request(&["CLIENT", "KILL", "TYPE", "replica"])?;
         ready::wait(deployment, None)?;
     }
@@ -199,7 +200,7 @@ fn ready_cluster(deployment: &TempDeployment<'_>) -> Result<Cluster, Error> {
     let mut cluster = ready::cluster(&deployment.local)?;
     cluster.is_disposable = true;
     if deployment.local.dir.nodes.iter().any(|node| State::of(node) == State::Paused) {
-        // Use a short timeout, because every reload of the cluster waits for the paused node.
+        // Use a short timeout: every refresh of the topology contacts the paused node, which never replies.
         cluster.auth = with_short_timeout(&cluster.auth);
     }
     Ok(cluster)

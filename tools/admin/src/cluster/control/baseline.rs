@@ -35,7 +35,8 @@ const HARMLESS: &[&str] = &[
 /// Commands whose effects survive a flush in a cluster, where FLUSHALL keeps search indexes and dictionaries.
 const LASTING_IN_CLUSTER: [&str; 2] = ["ft.create", "ft.dictadd"];
 
-/// The commands that clear non-replicated state. MODULE HELP is run only to create the [`MARK`] field.
+/// The commands that clear non-replicated state. MODULE HELP is run only to leave an entry in INFO commandstats,
+/// [`MARK`], which disappears if a test runs CONFIG RESETSTAT.
 ///
 /// The script cache is not flushed, because clients such as ioredis send each script only once per connection.
 const CLEAR: [&str; 7] = [

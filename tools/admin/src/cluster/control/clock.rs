@@ -42,8 +42,8 @@ impl Clock {
         if self.0.offset_ms == 0 {
             return Ok(());
         }
-        // Wait for expired keys to be removed only if all nodes are running. While a node is down, a master may be
-        // unable to write.
+        // Wait for expired keys to be removed only if all nodes are running. Removing a key is a write, and a master
+        // may be unable to write while another node is down.
         let is_complete = running(local).count() == local.dir.nodes.len();
         if is_complete { self.settle(local) } else { self.send(local, |_| true).map(drop) }
     }
@@ -115,7 +115,8 @@ impl Clock {
     }
 }
 
-/// Fails unless every server has a test clock, because SIGUSR2 can kill a server without one.
+/// Fails unless every server has a test clock. Servers are told about a new offset with SIGUSR2, which would kill one
+/// that does not handle it.
 fn require_test_clocks(local: &LocalDeployment<'_>) -> Result<(), Error> {
     match servers(local).find(|node| !ClockShiftReport::path(&node.path).exists()) {
         Some(node) => Err(Error::refused(&node.address(), "does not support advancing time")),

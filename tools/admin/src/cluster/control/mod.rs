@@ -125,8 +125,8 @@ struct Session<'a> {
     /// The recorded initial state of the nodes. `None` if the configuration forbids a command needed to record it, in
     /// which case every full reset replaces the nodes.
     baseline: Option<Baseline>,
-    /// Whether a node has been paused since the last reset. Such a node can look unchanged even though a failover is
-    /// imminent.
+    /// Whether a node has been paused since the last reset. If so, the next reset replaces the nodes: they may still
+    /// match the baseline even though the pause is about to trigger a failover.
     has_paused: bool,
     /// The size of each node's log at the last reset.
     log_starts: Vec<u64>,

@@ -8,7 +8,7 @@ use json::{Array, Budget, Format, Number, SelectedValues, Value, View};
 use keyspace::types::json::JsonValue;
 use protocol::Reply;
 
-/// Returns all matches, or only the first for a legacy path.
+/// Returns all matches, or only the first for a legacy path (one that does not start with `$`).
 fn selection<'a>(root: &'a Value, path: &Path, budget: &mut Budget) -> Result<SelectedValues<'a>, Error> {
     let matches = path.select(root, budget)?;
     Ok(match matches.first() {

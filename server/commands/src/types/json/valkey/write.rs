@@ -1,5 +1,8 @@
-//! Runs JSON writes with Valkey's semantics. A write that would behave differently in Redis is logged as its
-//! [effects](ReplicatedCommand).
+//! Runs JSON writes with Valkey's semantics.
+//!
+//! Each write is first *planned*, which computes its changes without applying them. If Redis would get a different
+//! result, the write is propagated to the AOF and replicas as its [effects](ReplicatedCommand): simpler commands that
+//! produce the same document on any server.
 
 use super::super::{budget, document_mut, rules, set, values};
 use super::syntax::{ParseFn, WriteRequest};
@@ -29,14 +32,15 @@ enum KeyChange {
     Replace(Value),
     Delete,
     Within(WritePlan),
-    /// No change: NX or XX prevents the write, or JSON.DEL finds nothing to delete. Valkey does not log such a command.
+    /// No change: NX or XX prevents the write, or JSON.DEL finds nothing to delete. Valkey does not propagate such a
+    /// command.
     Nothing,
 }
 
 /// What Valkey does with a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ValkeyBehavior {
-    /// Valkey would reject or ignore the command, and so would not log it.
+    /// Valkey would reject or ignore the command, and so would not propagate it.
     Refuses,
     Runs(RedisCompatibility),
 }
@@ -182,10 +186,10 @@ pub(crate) fn write(
     Ok(agreement)
 }
 
-/// Describes how to log a write that has been applied.
+/// How to propagate a write that has been applied.
 enum AppliedWrite {
     Effects(Vec<ReplicatedCommand>),
-    /// The whole document must be logged.
+    /// The whole document must be propagated.
     Document,
 }
 

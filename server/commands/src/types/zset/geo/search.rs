@@ -251,7 +251,8 @@ impl Query {
         found
     }
 
-    /// Returns the members in the area, ordered by geohash within each part of the area.
+    /// Returns the members in the area. Scans the geohash cells that cover the area one by one, so the result is
+    /// ordered by geohash only within each cell.
     fn members_in<'z>(&self, zset: &'z ZSetValue, area: &Area<'_>) -> Vec<GeoMatch<'z>> {
         let enough = if self.any { self.count.unwrap_or(usize::MAX) } else { usize::MAX };
         let wanted = self.wants_distances();
