@@ -53,4 +53,4 @@ pub use nodes_conf::{ConfError, ConfProblem, NodeLineFormat, NodeRecord, NodesCo
 pub use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, SlotSet, bitmap_has, bitmap_slots};
 pub use roster::{DropReason, ReplicaRoster, ReviewContext, RosterChange, ReplicaObservation};
 pub use routing::{RouteNode, RoutingTable};
-pub use transfer::{Stage, Transfer};
+pub use transfer::{TransferStage, Transfer};

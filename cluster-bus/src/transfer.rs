@@ -13,7 +13,7 @@ use std::fmt;
 ///               ╰───────────┴──────▶ Abandoned
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stage {
+pub enum TransferStage {
     Exporting,
     /// The source may release the slots at any moment. After a failover, the new master must assume that they were
     /// released.
@@ -32,27 +32,27 @@ pub enum Stage {
     Abandoned,
 }
 
-impl Stage {
+impl TransferStage {
     /// Each stage with its name in nodes.conf. Bus messages encode a stage as its index in this array.
-    const ALL: [(Stage, &'static str); 9] = [
-        (Stage::Exporting, "exporting"),
-        (Stage::Offered, "offered"),
-        (Stage::Released, "released"),
-        (Stage::Left, "left"),
-        (Stage::Withdrawn, "withdrawn"),
-        (Stage::Importing, "importing"),
-        (Stage::Prepared, "prepared"),
-        (Stage::Taken, "taken"),
-        (Stage::Abandoned, "abandoned"),
+    const ALL: [(TransferStage, &'static str); 9] = [
+        (TransferStage::Exporting, "exporting"),
+        (TransferStage::Offered, "offered"),
+        (TransferStage::Released, "released"),
+        (TransferStage::Left, "left"),
+        (TransferStage::Withdrawn, "withdrawn"),
+        (TransferStage::Importing, "importing"),
+        (TransferStage::Prepared, "prepared"),
+        (TransferStage::Taken, "taken"),
+        (TransferStage::Abandoned, "abandoned"),
     ];
 
     pub fn is_source_side(self) -> bool {
-        (self as u8) < Stage::Importing as u8
+        (self as u8) < TransferStage::Importing as u8
     }
 
     /// Whether a master can go from this stage to `next`.
-    pub(crate) fn leads_to(self, next: Stage) -> bool {
-        use Stage::*;
+    pub(crate) fn leads_to(self, next: TransferStage) -> bool {
+        use TransferStage::*;
         match self {
             Exporting => matches!(next, Offered | Withdrawn),
             // `Left` can follow directly, because a third master may claim the slots while they are offered.
@@ -64,8 +64,8 @@ impl Stage {
         }
     }
 
-    pub(crate) fn from_number(number: u8) -> Option<Stage> {
-        Stage::ALL.get(usize::from(number)).map(|(stage, _)| *stage)
+    pub(crate) fn from_number(number: u8) -> Option<TransferStage> {
+        TransferStage::ALL.get(usize::from(number)).map(|(stage, _)| *stage)
     }
 }
 
@@ -73,7 +73,7 @@ impl Stage {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transfer {
     pub name: MigrationId,
-    pub stage: Stage,
+    pub stage: TransferStage,
     /// The master on the other side of the migration.
     pub peer: NodeId,
     /// Whether the peer uses Valkey's migration protocol, in which the source cannot revoke its permission to take the
@@ -83,7 +83,7 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    pub(crate) fn advance_to(&mut self, next: Stage) {
+    pub(crate) fn advance_to(&mut self, next: TransferStage) {
         debug_assert!(self.stage.leads_to(next), "migration {self} cannot become {next:?}");
         self.stage = next;
     }
@@ -93,7 +93,7 @@ impl Transfer {
         let [name, stage, peer, kind, slots] = text.split(':').collect::<Vec<_>>()[..] else { return None };
         Some(Transfer {
             name: MigrationId::parse(name.as_bytes())?,
-            stage: Stage::ALL.iter().find(|(_, word)| *word == stage)?.0,
+            stage: TransferStage::ALL.iter().find(|(_, word)| *word == stage)?.0,
             peer: NodeId::parse(peer.as_bytes())?,
             has_stock_peer: kind == "stock",
             slots: SlotSet::parse(slots, ',')?,
@@ -104,7 +104,7 @@ impl Transfer {
 impl fmt::Display for Transfer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (stage, kind) =
-            (Stage::ALL[self.stage as usize].1, if self.has_stock_peer { "stock" } else { "balas" });
+            (TransferStage::ALL[self.stage as usize].1, if self.has_stock_peer { "stock" } else { "balas" });
         write!(f, "{}:{stage}:{}:{kind}:{}", self.name, self.peer, self.slots.text(","))
     }
 }
@@ -116,13 +116,13 @@ mod tests {
     #[test]
     fn each_stage_is_read_as_it_was_written() {
         let rng = &mut fastrand::Rng::with_seed(1);
-        for (number, (stage, _)) in Stage::ALL.into_iter().enumerate() {
+        for (number, (stage, _)) in TransferStage::ALL.into_iter().enumerate() {
             let (name, peer, slots) =
                 (MigrationId::random(rng), NodeId::random(rng), SlotSet::parse("0-5,9-9", ','));
             let transfer =
                 Transfer { name, stage, peer, has_stock_peer: number % 2 == 0, slots: slots.unwrap() };
             assert_eq!(Transfer::parse(&transfer.to_string()), Some(transfer));
-            assert_eq!(Stage::from_number(stage as u8), Some(stage));
+            assert_eq!(TransferStage::from_number(stage as u8), Some(stage));
         }
     }
 }

@@ -5,7 +5,7 @@ use super::check::Violation;
 use super::net::Host;
 use super::scenario::{Plan, Run};
 use super::world::WorldConfig;
-use crate::{FailoverMode, Stage};
+use crate::{FailoverMode, TransferStage};
 
 /// The maximum time to wait for a migration to reach the chosen stage before injecting a fault anyway.
 const AWAIT_STEP_MS: i64 = 2000;
@@ -58,7 +58,7 @@ impl Run<'_> {
     /// Waits until a migration reaches a randomly chosen stage. Returns its source and target in random order, or
     /// `None` on timeout. The first host is sometimes replaced with another node of the same shard.
     fn await_step(&mut self) -> Result<Option<[Host; 2]>, Violation> {
-        use Stage::*;
+        use TransferStage::*;
         let stages = [Exporting, Offered, Released, Released, Left, Importing, Prepared, Prepared, Taken];
         let stage = stages[self.world.rng.usize(..stages.len())];
         let most_ms = self.world.rng.choice([100, AWAIT_STEP_MS, AWAIT_STEP_MS]).unwrap_or(0);

@@ -10,7 +10,7 @@
 use super::net::Host;
 use super::parcels::{PARCELS, Version, parcels_in, slots_of};
 use super::world::World;
-use crate::{MigrationId, SlotSet, Stage, Transfer};
+use crate::{MigrationId, SlotSet, TransferStage, Transfer};
 use std::collections::VecDeque;
 
 /// The source gives up this long after pausing commands for the migrating slots.
@@ -72,14 +72,14 @@ impl World {
             held_ms: None,
             granted_writes: None,
         };
-        if self.begin(&job, SOURCE, Stage::Exporting) {
+        if self.begin(&job, SOURCE, TransferStage::Exporting) {
             self.trace(source, &format!("sends {} to node {target}: {}", job.slots.text(","), job.name));
             self.post(&mut job, TARGET, Message::Establish);
             self.jobs.push(job);
         }
     }
 
-    fn begin(&mut self, job: &Job, side: usize, stage: Stage) -> bool {
+    fn begin(&mut self, job: &Job, side: usize, stage: TransferStage) -> bool {
         let peer = self.nodes[job.sides[1 - side].host].id;
         let transfer =
             Transfer { name: job.name, stage, peer, has_stock_peer: false, slots: job.slots.clone() };
@@ -137,14 +137,14 @@ impl World {
         }
     }
 
-    fn stage_at(&self, job: &Job, side: usize) -> Option<(Stage, bool)> {
+    fn stage_at(&self, job: &Job, side: usize) -> Option<(TransferStage, bool)> {
         self.machine(job.sides[side].host)?.stage_of(&job.name)
     }
 
     fn close(&mut self, job: &mut Job, side: usize) {
         job.sides[side].is_open = false;
         self.post(job, 1 - side, Message::Closed);
-        if !matches!(self.stage_at(job, side), None | Some((Stage::Prepared, _))) {
+        if !matches!(self.stage_at(job, side), None | Some((TransferStage::Prepared, _))) {
             self.call(job.sides[side].host, |machine, cx| machine.give_up_transfer(cx, &job.name));
         }
     }
@@ -169,12 +169,12 @@ impl World {
 
     fn receive(&mut self, job: &mut Job, host: Host, message: Message) -> bool {
         match message {
-            Message::Establish if self.begin(job, TARGET, Stage::Importing) => {
+            Message::Establish if self.begin(job, TARGET, TransferStage::Importing) => {
                 self.post(job, SOURCE, Message::Accepted);
             }
             Message::Accepted => job.copied_ms = Some(self.now_ms + self.rng.i64(0..200)),
             Message::Data(parcel, version)
-                if matches!(self.stage_at(job, TARGET), Some((Stage::Importing, _))) =>
+                if matches!(self.stage_at(job, TARGET), Some((TransferStage::Importing, _))) =>
             {
                 self.store(host, parcel, version);
             }
@@ -191,7 +191,7 @@ impl World {
     }
 
     fn export(&mut self, job: &mut Job, host: Host) -> bool {
-        let Some((stage @ (Stage::Exporting | Stage::Offered | Stage::Released), is_known)) =
+        let Some((stage @ (TransferStage::Exporting | TransferStage::Offered | TransferStage::Released), is_known)) =
             self.stage_at(job, SOURCE)
         else {
             return false;
@@ -206,9 +206,9 @@ impl World {
                 self.post(job, TARGET, Message::Data(parcel, version));
             }
         }
-        if stage == Stage::Exporting && copied_ms <= self.now_ms {
+        if stage == TransferStage::Exporting && copied_ms <= self.now_ms {
             self.call(host, |machine, cx| machine.offer_slots(cx, &job.name, false));
-        } else if stage == Stage::Offered && is_known {
+        } else if stage == TransferStage::Offered && is_known {
             self.call(host, |machine, cx| machine.hold_slots(cx, &job.name));
             job.held_ms = Some(self.now_ms);
             self.post(job, TARGET, Message::Paused);
@@ -239,16 +239,16 @@ impl World {
         let is_over = |transfer: &&Transfer| {
             matches!(
                 machine.stage_of(&transfer.name),
-                Some((Stage::Left | Stage::Abandoned | Stage::Withdrawn | Stage::Taken, true))
+                Some((TransferStage::Left | TransferStage::Abandoned | TransferStage::Withdrawn | TransferStage::Taken, true))
             )
         };
         for transfer in machine.transfers().filter(is_over).cloned().collect::<Vec<_>>() {
-            if matches!(transfer.stage, Stage::Left | Stage::Abandoned) {
+            if matches!(transfer.stage, TransferStage::Left | TransferStage::Abandoned) {
                 let routes = self.nodes[host].server.routes;
                 let foreign = parcels_in(&transfer.slots).filter(|parcel| !routes[*parcel].is_mine);
                 self.delete_keys(host, &foreign.flat_map(slots_of).collect());
             }
-            self.checker.migrations_done += usize::from(transfer.stage == Stage::Taken);
+            self.checker.migrations_done += usize::from(transfer.stage == TransferStage::Taken);
             self.call(host, |machine, cx| machine.end_transfer(cx, &transfer.name));
         }
     }

@@ -8,7 +8,7 @@ use super::header::id_at;
 use super::{Header, WireError, u16_at, u32_at, u64_at};
 use crate::id::{Epoch, ID_LEN, MigrationId, NodeId, ShardId};
 use crate::in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
-use crate::transfer::{Stage, Transfer};
+use crate::transfer::{TransferStage, Transfer};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
@@ -248,7 +248,7 @@ fn transfer_of(payload: &[u8]) -> Option<Transfer> {
     Some(Transfer {
         name: MigrationId::parse(&ids[..ID_LEN])?,
         peer: NodeId::parse(&ids[ID_LEN..])?,
-        stage: Stage::from_number(*rest.first()?)?,
+        stage: TransferStage::from_number(*rest.first()?)?,
         has_stock_peer: *rest.get(1)? != 0,
         slots: SlotSet::of_ranges((0..usize::from(u16_at(rest, 2).ok()?)).map(range))
             .filter(|slots| !slots.is_empty())?,

@@ -92,7 +92,7 @@ prop_compose! {
                   slots in proptest::collection::vec(prop_oneof![0..70u16, 16370..16384u16], 1..60)) -> crate::Transfer {
         crate::Transfer {
             name: crate::MigrationId::random(&mut fastrand::Rng::with_seed(seed)),
-            stage: crate::Stage::from_number(stage).unwrap(),
+            stage: crate::TransferStage::from_number(stage).unwrap(),
             peer, has_stock_peer,
             slots: slots.into_iter().filter_map(protocol::Slot::new).collect(),
         }

@@ -13,7 +13,7 @@ pub struct Ref<'a, T>(RefInner<'a, T>);
 enum RefInner<'a, T> {
     Outside(&'a T),
     /// A copy of a small collection that is stored in its entry.
-    InlineCopy(T),
+    WorkingCopy(T),
 }
 
 impl<'a, T> Ref<'a, T> {
@@ -24,7 +24,7 @@ impl<'a, T> Ref<'a, T> {
 
     #[inline]
     pub(super) fn copied(value: T) -> Self {
-        Ref(RefInner::InlineCopy(value))
+        Ref(RefInner::WorkingCopy(value))
     }
 }
 
@@ -34,7 +34,7 @@ impl<'a> Ref<'a, Object> {
     pub fn typed<T: TypedValue>(self) -> Option<Ref<'a, T>> {
         match self.0 {
             RefInner::Outside(object) => T::from_object(object).map(Ref::outside),
-            RefInner::InlineCopy(object) => T::take_object(object).map(Ref::copied),
+            RefInner::WorkingCopy(object) => T::take_object(object).map(Ref::copied),
         }
     }
 }
@@ -46,7 +46,7 @@ impl<T> Deref for Ref<'_, T> {
     fn deref(&self) -> &T {
         match &self.0 {
             RefInner::Outside(value) => value,
-            RefInner::InlineCopy(value) => value,
+            RefInner::WorkingCopy(value) => value,
         }
     }
 }
@@ -63,10 +63,10 @@ pub struct RefMut<'a, T: TypedValue>(RefMutInner<'a, T>);
 
 enum RefMutInner<'a, T: TypedValue> {
     Outside(&'a mut T),
-    InlineCopy(InlineCopy<'a, T>),
+    WorkingCopy(WorkingCopy<'a, T>),
 }
 
-struct InlineCopy<'a, T: TypedValue> {
+struct WorkingCopy<'a, T: TypedValue> {
     entry: &'a mut Entry,
     value: T,
     is_changed: bool,
@@ -80,7 +80,7 @@ impl<'a, T: TypedValue> RefMut<'a, T> {
 
     #[inline]
     pub(super) fn copied(entry: &'a mut Entry, value: T) -> Self {
-        RefMut(RefMutInner::InlineCopy(InlineCopy { entry, value, is_changed: false }))
+        RefMut(RefMutInner::WorkingCopy(WorkingCopy { entry, value, is_changed: false }))
     }
 }
 
@@ -91,7 +91,7 @@ impl<T: TypedValue> Deref for RefMut<'_, T> {
     fn deref(&self) -> &T {
         match &self.0 {
             RefMutInner::Outside(value) => value,
-            RefMutInner::InlineCopy(copy) => &copy.value,
+            RefMutInner::WorkingCopy(copy) => &copy.value,
         }
     }
 }
@@ -101,7 +101,7 @@ impl<T: TypedValue> DerefMut for RefMut<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
         match &mut self.0 {
             RefMutInner::Outside(value) => value,
-            RefMutInner::InlineCopy(copy) => {
+            RefMutInner::WorkingCopy(copy) => {
                 copy.is_changed = true;
                 &mut copy.value
             }
@@ -109,7 +109,7 @@ impl<T: TypedValue> DerefMut for RefMut<'_, T> {
     }
 }
 
-impl<T: TypedValue> Drop for InlineCopy<'_, T> {
+impl<T: TypedValue> Drop for WorkingCopy<'_, T> {
     #[inline]
     fn drop(&mut self) {
         let mut must_store = self.is_changed;

@@ -17,7 +17,7 @@ value_types! {
     List: list::ListValue, packed as List = 1;
     Set: set::SetValue, packed as Intset = 2 | Set = 3;
     ZSet: zset::ZSetValue, packed as ZSet = 4;
-    Hash: hash::HashValue, packed as Hash = 5 | TimedHash = 6;
+    Hash: hash::HashValue, packed as Hash = 5 | ExpiringHash = 6;
     Stream: stream::StreamValue;
     Bloom: bloom::BloomValue;
     Json: json::JsonValue;

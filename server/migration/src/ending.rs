@@ -4,7 +4,7 @@
 use crate::JobContext;
 use crate::job::{Failure, MigrationDirection, State};
 use crate::backpressure::{Backoff, Throttle};
-use cluster_bus::{ReplicaSoftware, Stage};
+use cluster_bus::{ReplicaSoftware, TransferStage};
 use store::{SlotDeletion, encode_syncslots};
 
 /// The number of keys deleted per step.
@@ -24,12 +24,12 @@ impl JobContext<'_> {
             // Wait until the replicas know the outcome and the routing table reflects it.
             match stage {
                 _ if !is_known || !self.cluster.is_settled() => backoff.sleep(),
-                Stage::Left | Stage::Abandoned => {
+                TransferStage::Left | TransferStage::Abandoned => {
                     job.set_state(State::CleaningUp);
                     self.delete_keys();
                     break;
                 }
-                Stage::Withdrawn | Stage::Taken => break,
+                TransferStage::Withdrawn | TransferStage::Taken => break,
                 _ => backoff.sleep(),
             }
         }

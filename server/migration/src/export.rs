@@ -16,7 +16,7 @@ use crate::link::{
 use crate::backpressure::Backoff;
 use crate::memory_check::MemorySize;
 use crate::writes::{PIECE_BYTES, PendingWrites};
-use cluster_bus::Stage;
+use cluster_bus::TransferStage;
 use disk::SlotSnapshotter;
 use keyspace::Entry;
 use keyspace::compression::CompressionTotals;
@@ -169,7 +169,7 @@ impl Export<'_> {
         }
         cluster.with(|machine, cx| machine.offer_slots(cx, name, has_stock_peer));
         let is_offered =
-            |export: &Export<'_>| export.task.stage() == Some((Stage::Offered, true)) && cluster.is_settled();
+            |export: &Export<'_>| export.task.stage() == Some((TransferStage::Offered, true)) && cluster.is_settled();
         self.forward_until(|export| {
             is_offered(export) && export.out.watch.writes.queued_bytes() <= HOLD_LAG_BYTES
         })?;
@@ -204,7 +204,7 @@ impl Export<'_> {
         let link = &mut self.out.link;
         let mut backoff = Backoff::default();
         let mut is_late = false;
-        while let Some((Stage::Offered | Stage::Released, _)) = task.stage() {
+        while let Some((TransferStage::Offered | TransferStage::Released, _)) = task.stage() {
             if let Err(failure) = link.receive(0).and_then(|_| link.next_message()) {
                 return task.give_up(failure);
             }

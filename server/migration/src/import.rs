@@ -5,7 +5,7 @@ use crate::JobContext;
 use crate::job::{Failure, State, log_job};
 use crate::link::{Link, Message, TICK_MS, USAGE};
 use crate::backpressure::{Backoff, Throttle};
-use cluster_bus::Stage;
+use cluster_bus::TransferStage;
 use os::{Socket, clock, log};
 use persistence::aof::wrapped::WrappedCommand;
 use protocol::{Argv, Slot};
@@ -117,7 +117,7 @@ impl JobContext<'_> {
     fn begin_import(&self) -> Result<(), Failure> {
         let job = self.job;
         let mut backoff = Backoff::default();
-        self.begin(Stage::Importing)?;
+        self.begin(TransferStage::Importing)?;
         log_job!(job, Notice, "migration_started", "New slot import job created: {job}.");
         while !self.cluster.is_settled() {
             backoff.sleep();
@@ -164,7 +164,7 @@ impl Import<'_> {
         // so it must know about the import. Replicas learn of it over the cluster bus, which can be slower than the
         // replication stream, so wait for their confirmation before applying any keys.
         let mut backoff = Backoff::default();
-        while self.task.stage() != Some((Stage::Importing, true)) {
+        while self.task.stage() != Some((TransferStage::Importing, true)) {
             self.task.check()?;
             backoff.sleep();
         }
@@ -257,7 +257,7 @@ impl Import<'_> {
     /// Keeps the connection open until ownership is decided. The source would treat a close as a failure.
     fn await_decision(&mut self) {
         let mut backoff = Backoff::default();
-        while let Some((Stage::Prepared, _)) = self.task.stage() {
+        while let Some((TransferStage::Prepared, _)) = self.task.stage() {
             if let Err(failure) = self.link.receive(0).and_then(|_| self.link.next_message()) {
                 // The connection has failed. A Redis or Valkey source may then resume serving the slots, so abort. With
                 // a Balas source, only record the failure: ownership can still be decided over the cluster bus.

@@ -1,6 +1,6 @@
 //! The state and statistics of a migration job, as reported to operators. State names and messages match Valkey's.
 
-use cluster_bus::{MigrationId, NodeId, SlotSet, Stage, Transfer};
+use cluster_bus::{MigrationId, NodeId, SlotSet, TransferStage, Transfer};
 use os::clock;
 use parking_lot::Mutex;
 use session::reader;
@@ -197,7 +197,7 @@ impl Job {
         if self.operation == MigrationDirection::Export { self.target } else { self.source }
     }
 
-    pub(crate) fn transfer(&self, stage: Stage) -> Transfer {
+    pub(crate) fn transfer(&self, stage: TransferStage) -> Transfer {
         let slots = self.slots.clone();
         Transfer { name: self.name, stage, peer: self.peer(), has_stock_peer: false, slots }
     }

@@ -24,7 +24,7 @@ pub use import::{ApplyResult, CommandApplier};
 pub use job::{Job, MigrationDirection, State};
 
 use cluster::Cluster;
-use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, Stage, Transfer};
+use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, TransferStage, Transfer};
 use config::{Config, Settings};
 use disk::Disk;
 use save_after_import::SlotGainSaver;
@@ -150,10 +150,10 @@ impl Migrations {
         {
             return Err(CommandError::AlreadyExporting(slot));
         }
-        match self.cluster.with(|machine, cx| machine.begin_transfer(cx, job.transfer(Stage::Exporting))) {
+        match self.cluster.with(|machine, cx| machine.begin_transfer(cx, job.transfer(TransferStage::Exporting))) {
             Ok(()) => self.start(&mut jobs, job, |task| task.export()),
             Err(CommandError::EarlierMigration) => {
-                self.start(&mut jobs, job, |task| match task.begin(Stage::Exporting) {
+                self.start(&mut jobs, job, |task| match task.begin(TransferStage::Exporting) {
                     Ok(()) => task.export(),
                     Err(failure) => task.fail(failure),
                 })
@@ -292,7 +292,7 @@ impl Migrations {
 
 impl JobContext<'_> {
     /// Registers the migration with the state machine, first waiting for any earlier migration of its slots.
-    fn begin(&self, stage: Stage) -> Result<(), Failure> {
+    fn begin(&self, stage: TransferStage) -> Result<(), Failure> {
         let until_ms = clock::steady_ms() + self.settings().repl_timeout_seconds as i64 * 1000;
         let mut backoff = Backoff::default();
         loop {
@@ -306,7 +306,7 @@ impl JobContext<'_> {
 
     /// Returns the migration's stage, and whether the replicas have confirmed it. `None` if this node has become a
     /// replica.
-    fn stage(&self) -> Option<(Stage, bool)> {
+    fn stage(&self) -> Option<(TransferStage, bool)> {
         self.cluster.view(|machine| machine.stage_of(&self.job.name)).filter(|_| !self.data.is_replica())
     }
 
@@ -315,8 +315,8 @@ impl JobContext<'_> {
         match (self.job.failure(), self.stage(), self.job.operation) {
             (Some(failure), ..) => Err(failure),
             (_, None, _) => Err(Failure::Demoted),
-            (_, Some((Stage::Withdrawn | Stage::Left, _)), _) => Err(Failure::SlotsLost),
-            (_, Some((Stage::Abandoned, _)), _) => Err(Failure::SourceLostSlots),
+            (_, Some((TransferStage::Withdrawn | TransferStage::Left, _)), _) => Err(Failure::SlotsLost),
+            (_, Some((TransferStage::Abandoned, _)), _) => Err(Failure::SourceLostSlots),
             _ => Ok(()),
         }
     }

@@ -3,7 +3,7 @@
 use keyspace::intset::Intset;
 use keyspace::listpack::{Element, Listpack};
 use keyspace::types::Limits;
-use keyspace::types::bloom::{BloomValue, FilterFull, Header};
+use keyspace::types::bloom::{BloomValue, FilterFull, BloomHeader};
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
 use keyspace::types::list::{End, InsertSide, ListValue};
@@ -88,7 +88,7 @@ pub fn value(value: Value, rng: &mut fastrand::Rng, limits: &Limits) {
 /// Asserts that a filter keeps its header, and finds what it has accepted.
 pub fn bloom(mut filter: BloomValue) {
     let header = filter.header();
-    assert_eq!(Header::parse(&header).expect("the header is valid").allocate().header(), header);
+    assert_eq!(BloomHeader::parse(&header).expect("the header is valid").allocate().header(), header);
     for item in [&b""[..], b"item", &header] {
         match filter.insert(item) {
             Ok(_) => assert!(filter.contains(item)),

@@ -17,7 +17,7 @@ use crate::{keys, steady};
 use client::topology::{Node, SlotRange};
 use client::{Address, Info};
 use survey::clock::{Stopwatch, pause, wait_until_solved};
-use survey::migration::{Entry, Progress};
+use survey::migration::{MigrationStatus, Progress};
 use survey::{Error, Interrupt};
 
 /// The maximum number of concurrent migrations per node.
@@ -201,7 +201,7 @@ fn begin(
         Err(error) if matches!(error.cause.code(), "ERR" | "NOPERM") => return Ok(Err(error.to_string())),
         reply => drop(reply?),
     }
-    let is_new = |entry: &Entry| {
+    let is_new = |entry: &MigrationStatus| {
         entry.is_export && entry.slots == ranges && earlier.iter().all(|old| old.name != entry.name)
     };
     // If the source does not list the migration, it has already ended, and the target knows the outcome.
@@ -217,7 +217,7 @@ fn wait_ready(
     slots: &[u16],
     interrupt: &Interrupt,
 ) -> Result<(), Error> {
-    let overlaps = |entry: &Entry| {
+    let overlaps = |entry: &MigrationStatus| {
         entry.is_running()
             && entry
                 .slots
@@ -262,7 +262,7 @@ fn denials(member: &mut Member) -> Result<u64, Error> {
 
 /// Lists the source's migrations. Treats LOADING and MASTERDOWN as an empty list, because a source that gave away its
 /// last slot may now be a syncing replica.
-fn migrations_of_source(source: &mut Member) -> Result<Vec<Entry>, Error> {
+fn migrations_of_source(source: &mut Member) -> Result<Vec<MigrationStatus>, Error> {
     match source.migrations() {
         Err(Error::Node(error)) if matches!(error.cause.code(), "LOADING" | "MASTERDOWN") => Ok(Vec::new()),
         entries => entries,
@@ -354,7 +354,7 @@ impl Migration {
         Ok(Outcome::Running)
     }
 
-    fn own(&self, entries: Vec<Entry>) -> Option<Entry> {
+    fn own(&self, entries: Vec<MigrationStatus>) -> Option<MigrationStatus> {
         entries.into_iter().find(|entry| entry.name == self.accepted.name)
     }
 
@@ -362,7 +362,7 @@ impl Migration {
     /// ownership handover: Valkey would resume writes, and lose them when the target takes the slots.
     fn cancel(&self, source: &mut Member) -> Result<(), Error> {
         let entries = migrations_of_source(source)?;
-        if !entries.iter().any(Entry::is_handing_over)
+        if !entries.iter().any(MigrationStatus::is_handing_over)
             && self.own(entries).is_some_and(|own| own.is_running())
         {
             // Ignore an error reply: either the migration has just ended, or our user may not cancel it.
@@ -400,7 +400,7 @@ impl Migration {
         &mut self,
         source: &mut Member,
         target: &mut Member,
-        export: Option<Entry>,
+        export: Option<MigrationStatus>,
         observer: Observer<'_>,
     ) -> Result<Outcome, Error> {
         let import = self.own(target.migrations()?);
@@ -413,7 +413,7 @@ impl Migration {
         source.refresh()?;
         require_master(source, target)?;
         require_master(target, source)?;
-        if import.as_ref().is_some_and(Entry::is_running)
+        if import.as_ref().is_some_and(MigrationStatus::is_running)
             && now_ms - *self.ended_on_source_ms.get_or_insert(now_ms) < TARGET_TIMEOUT_MS
         {
             return Ok(Outcome::Running);
@@ -430,7 +430,7 @@ impl Migration {
         &mut self,
         source: &mut Member,
         target: &Member,
-        export: Option<Entry>,
+        export: Option<MigrationStatus>,
         observer: Observer<'_>,
     ) -> Result<(), Error> {
         self.report_keys(self.step.key_count(), observer);
@@ -438,7 +438,7 @@ impl Migration {
         for (&slot, &keys) in self.step.slots.iter().zip(&self.step.keys) {
             observer(Event::SlotMoved { slot, keys, source: from, target: to });
         }
-        if let Some(Entry { state, message, .. }) = export.filter(|export| export.state != "success") {
+        if let Some(MigrationStatus { state, message, .. }) = export.filter(|export| export.state != "success") {
             observer(Event::Notice(format!(
                 "{to} took the slots after {from} had ended the migration, so their last writes may be lost: {state} {message}"
             )));
@@ -458,8 +458,8 @@ impl Migration {
         &self,
         source: &Member,
         target: &mut Member,
-        export: Entry,
-        import: Option<Entry>,
+        export: MigrationStatus,
+        import: Option<MigrationStatus>,
     ) -> Result<Outcome, Error> {
         let (from, to) = (source.node.address.clone(), target.node.address.clone());
         let (witness, reason) = match import {

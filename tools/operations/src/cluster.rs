@@ -3,7 +3,7 @@
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use std::collections::{BTreeMap, BTreeSet};
-use survey::migration::Entry;
+use survey::migration::MigrationStatus;
 use survey::{Error, SyncReplicationInfo, InSyncStatus, ReplicationMode, Scope, Survey};
 
 /// The number of commands that are sent before their replies are read.
@@ -125,8 +125,8 @@ impl Member {
     }
 
     /// Returns the running and the recent atomic migrations. A node that cannot migrate atomically replies with an error.
-    pub fn migrations(&mut self) -> Result<Vec<Entry>, Error> {
-        Ok(Entry::parse_all(&self.request(&["CLUSTER", "GETSLOTMIGRATIONS"])?))
+    pub fn migrations(&mut self) -> Result<Vec<MigrationStatus>, Error> {
+        Ok(MigrationStatus::parse_all(&self.request(&["CLUSTER", "GETSLOTMIGRATIONS"])?))
     }
 
     /// Sends commands without waiting for each reply. Error replies are [`Value::Error`].

@@ -5,7 +5,7 @@ use crate::{losses, restarted};
 use client::topology::Node;
 use client::{Address, Auth};
 use survey::clock::wait_until_solved;
-use survey::migration::Entry;
+use survey::migration::MigrationStatus;
 use survey::table::plural;
 use survey::{Error, Interrupt};
 
@@ -115,7 +115,7 @@ fn waiting_master(cluster: &mut Cluster) -> Option<String> {
 /// keys appear on both nodes.
 fn atomic_migration(cluster: &mut Cluster) -> Option<String> {
     cluster.members.iter_mut().filter(|member| member.node.is_master()).find_map(|master| {
-        let entry = master.migrations().ok()?.into_iter().find(Entry::is_running)?;
+        let entry = master.migrations().ok()?.into_iter().find(MigrationStatus::is_running)?;
         let verb = if entry.is_export { "exports" } else { "imports" };
         Some(format!(
             "{} {verb} {} ({})",

@@ -10,7 +10,7 @@ pub const GRANTED: &str = "failover-granted";
 /// An entry of CLUSTER GETSLOTMIGRATIONS. The source and target list a migration under the same name. The string fields
 /// contain no control characters.
 #[derive(Clone, Default, Debug)]
-pub struct Entry {
+pub struct MigrationStatus {
     pub name: String,
     pub is_export: bool,
     /// The ID of the other node. Empty on a replica.
@@ -23,15 +23,15 @@ pub struct Entry {
     pub updated_unix_s: Option<u64>,
 }
 
-impl Entry {
-    pub fn parse_all(reply: &Value) -> Vec<Entry> {
-        reply.items().iter().map(|entry| Entry::parse(&Info::from_pairs(entry))).collect()
+impl MigrationStatus {
+    pub fn parse_all(reply: &Value) -> Vec<MigrationStatus> {
+        reply.items().iter().map(|entry| MigrationStatus::parse(&Info::from_pairs(entry))).collect()
     }
 
-    fn parse(fields: &Info) -> Entry {
+    fn parse(fields: &Info) -> MigrationStatus {
         let text = |name| printable(fields.text(name).trim());
         let is_export = fields.text("operation") == "EXPORT";
-        Entry {
+        MigrationStatus {
             name: text("name"),
             is_export,
             peer: text(if is_export { "target_node" } else { "source_node" }),

@@ -87,7 +87,7 @@ fn problem(migration: &Migration, silent: &[String]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::migration::Entry;
+    use crate::migration::MigrationStatus;
     use client::Info;
 
     fn join(samples: &[(&str, Sample)]) -> Migration {
@@ -124,13 +124,13 @@ mod tests {
     #[test]
     fn only_a_long_hand_over_is_a_problem() {
         let problem_after = |state: &str, seconds: u64| {
-            let entry = Entry {
+            let entry = MigrationStatus {
                 is_export: true,
                 peer: "b".into(),
                 slots: vec![client::topology::SlotRange { first: 0, last: 8 }],
                 state: state.into(),
                 updated_unix_s: Some(100 - seconds),
-                ..Entry::default()
+                ..MigrationStatus::default()
             };
             let sample = Sample {
                 info: Info::parse("server_time_usec:100000000"),

@@ -9,7 +9,7 @@ use super::overview::{Kind, Metrics};
 use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, RecentActivity};
 use super::sentinel::{SentinelAnswer, SentinelCapabilities};
 use crate::clock::Stopwatch;
-use crate::migration::Entry;
+use crate::migration::MigrationStatus;
 use crate::setup::NodeSetup;
 use crate::table::{bytes, plural};
 use client::{Address, Auth, ClientError, Info, Value};
@@ -67,7 +67,7 @@ pub struct Sample {
     pub cluster: Option<Info>,
     pub view: Option<Arc<ClusterView>>,
     /// The running atomic slot migrations. Empty if the user lacks permission to list them.
-    pub migrations: Vec<Entry>,
+    pub migrations: Vec<MigrationStatus>,
     pub sentinel: Option<SentinelAnswer>,
     /// The settings needed for problem detection, if the user may read them. Empty for `Scope::Live`.
     pub config: BTreeMap<&'static str, String>,
@@ -220,7 +220,7 @@ impl Probe {
 
     /// Returns the running migrations. CLUSTER GETSLOTMIGRATIONS also lists up to a thousand finished migrations, so a
     /// live survey sends it only if INFO indicates a running one. Valkey's INFO can lag by a second.
-    fn migrations(&mut self, info: &Info, scope: Scope) -> Result<Vec<Entry>, ClientError> {
+    fn migrations(&mut self, info: &Info, scope: Scope) -> Result<Vec<MigrationStatus>, ClientError> {
         let signs = ["slot_migrations_running", "mem_cluster_slot_import", "mem_cluster_slot_export"];
         if !signs
             .into_iter()
@@ -230,7 +230,7 @@ impl Probe {
             return Ok(Vec::new());
         }
         let reply = self.link.optional(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
-        Ok(reply.iter().flat_map(Entry::parse_all).filter(Entry::is_running).collect())
+        Ok(reply.iter().flat_map(MigrationStatus::parse_all).filter(MigrationStatus::is_running).collect())
     }
 
     /// Queries a Sentinel or a monitored server for the data needed to check failover readiness.

@@ -1,7 +1,7 @@
 //! Atomic migrations. The simulator has the faults between Balas nodes. A stock peer is a node that is told of no migration.
 
 use super::*;
-use crate::{MigrationId, SlotSet, Stage, Transfer};
+use crate::{MigrationId, SlotSet, TransferStage, Transfer};
 
 const SOURCE: usize = 0;
 const TARGET: usize = 1;
@@ -15,14 +15,14 @@ fn name() -> MigrationId {
 }
 
 impl Cluster {
-    fn begin(&mut self, at: usize, stage: Stage) {
+    fn begin(&mut self, at: usize, stage: TransferStage) {
         let peer = self.machines[SOURCE + TARGET - at].my_id();
         let transfer = Transfer { name: name(), stage, peer, has_stock_peer: false, slots: slots() };
         self.call(at, |m, cx| m.begin_transfer(cx, transfer)).unwrap();
     }
 
     fn grant(&mut self, has_stock_peer: bool) {
-        self.begin(SOURCE, Stage::Exporting);
+        self.begin(SOURCE, TransferStage::Exporting);
         assert!(self.call(SOURCE, |m, cx| m.offer_slots(cx, &name(), has_stock_peer)));
         assert!(self.call(SOURCE, |m, cx| m.hold_slots(cx, &name()) && m.grant_slots(cx, &name())));
     }
@@ -31,7 +31,7 @@ impl Cluster {
         assert!(self.call(TARGET, |m, cx| m.prepare_import(cx, &name(), has_stock_peer)));
     }
 
-    fn assert_ended(&self, at: usize, stage: Stage, owner: usize) {
+    fn assert_ended(&self, at: usize, stage: TransferStage, owner: usize) {
         assert_eq!(self.machines[at].stage_of(&name()), Some((stage, true)));
         let table = self.machines[at].routing();
         assert!(table.held.is_empty() && table.stranded.is_empty());
@@ -44,14 +44,14 @@ impl Cluster {
 #[test]
 fn the_target_keeps_its_slots_if_the_source_has_a_greater_epoch() {
     let mut cluster = Cluster::connected(3, 3);
-    cluster.begin(TARGET, Stage::Importing);
+    cluster.begin(TARGET, TransferStage::Importing);
     cluster.grant(false);
     // The source releases the slots, and hears nothing afterwards.
     cluster.deaf = Some(TARGET);
     cluster.prepare(false);
     cluster.deaf = Some(SOURCE);
     cluster.tick(3);
-    assert_eq!(cluster.machines[TARGET].stage_of(&name()), Some((Stage::Taken, false)));
+    assert_eq!(cluster.machines[TARGET].stage_of(&name()), Some((TransferStage::Taken, false)));
     let epoch = cluster.machines[TARGET].config_epoch().next();
     let source = &mut cluster.machines[SOURCE];
     (source.current_epoch, source.me_mut().config_epoch) = (epoch, epoch);
@@ -59,29 +59,29 @@ fn the_target_keeps_its_slots_if_the_source_has_a_greater_epoch() {
     assert_eq!(cluster.machines[SOURCE].routing().held, slots());
     cluster.deaf = None;
     cluster.tick(5);
-    cluster.assert_ended(SOURCE, Stage::Left, TARGET);
-    cluster.assert_ended(TARGET, Stage::Taken, TARGET);
+    cluster.assert_ended(SOURCE, TransferStage::Left, TARGET);
+    cluster.assert_ended(TARGET, TransferStage::Taken, TARGET);
     assert!(cluster.machines[TARGET].config_epoch() > epoch);
 }
 
 #[test]
 fn the_grant_of_a_stock_source_is_final() {
     let mut cluster = Cluster::connected(3, 3);
-    cluster.begin(TARGET, Stage::Importing);
+    cluster.begin(TARGET, TransferStage::Importing);
     cluster.prepare(true);
-    cluster.assert_ended(TARGET, Stage::Taken, TARGET);
+    cluster.assert_ended(TARGET, TransferStage::Taken, TARGET);
 }
 
 #[test]
 fn the_claim_of_a_stock_target_ends_the_hold() {
     let mut cluster = Cluster::connected(3, 3);
-    cluster.begin(TARGET, Stage::Importing);
+    cluster.begin(TARGET, TransferStage::Importing);
     cluster.grant(true);
     cluster.tick(100);
     assert!(!cluster.call(SOURCE, |m, cx| m.give_up_transfer(cx, &name())));
     assert_eq!(cluster.machines[SOURCE].routing().held, slots());
     cluster.prepare(true);
-    cluster.assert_ended(SOURCE, Stage::Left, TARGET);
+    cluster.assert_ended(SOURCE, TransferStage::Left, TARGET);
 }
 
 #[test]
@@ -98,16 +98,16 @@ fn slots_return_if_a_stock_target_does_not_claim_them_or_fails() {
         cluster.tick(4);
         assert_eq!(cluster.machines[SOURCE].routing().held, slots());
         cluster.tick(30);
-        cluster.assert_ended(SOURCE, Stage::Withdrawn, SOURCE);
+        cluster.assert_ended(SOURCE, TransferStage::Withdrawn, SOURCE);
         assert!(cluster.machines[SOURCE].config_epoch() > epoch);
     }
 }
 
 #[test]
 fn neither_side_waits_for_a_successor_that_knows_no_hand_over() {
-    for (replaced, other, stage) in [(TARGET, SOURCE, Stage::Withdrawn), (SOURCE, TARGET, Stage::Abandoned)] {
+    for (replaced, other, stage) in [(TARGET, SOURCE, TransferStage::Withdrawn), (SOURCE, TARGET, TransferStage::Abandoned)] {
         let mut cluster = Cluster::connected(3, 3);
-        cluster.begin(TARGET, Stage::Importing);
+        cluster.begin(TARGET, TransferStage::Importing);
         cluster.grant(false);
         cluster.deaf = Some(replaced);
         cluster.prepare(false);

@@ -6,7 +6,7 @@
 use super::TransferEntry;
 use crate::id::{MigrationId, NodeId};
 use crate::machine::{CommandError, Cx, Machine};
-use crate::transfer::{Stage, Transfer};
+use crate::transfer::{TransferStage, Transfer};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
@@ -53,7 +53,7 @@ impl Machine {
 
     fn is_undecided(&self, slot: Slot) -> bool {
         let stage = self.transfers.of_slot(slot).map(|transfer| transfer.stage);
-        !matches!(stage, None | Some(Stage::Left | Stage::Withdrawn | Stage::Taken | Stage::Abandoned))
+        !matches!(stage, None | Some(TransferStage::Left | TransferStage::Withdrawn | TransferStage::Taken | TransferStage::Abandoned))
     }
 
     /// Fails if the slot is part of an atomic migration, which rules out CLUSTER SETSLOT.
@@ -93,26 +93,26 @@ impl Machine {
 
     /// Advances an export to `Offered`, which tells the replicas that its slots are about to be released.
     pub fn offer_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId, has_stock_peer: bool) -> bool {
-        self.change_transfer(cx, name, &[Stage::Exporting], |machine, cx, at| {
+        self.change_transfer(cx, name, &[TransferStage::Exporting], |machine, cx, at| {
             machine.transfers.entries[at].transfer.has_stock_peer = has_stock_peer;
-            machine.set_stage(cx, at, Stage::Offered);
+            machine.set_stage(cx, at, TransferStage::Offered);
         })
     }
 
     /// Pauses commands for the offered slots, starting with the next routing table. Requires: the replicas have
     /// confirmed the offer.
     pub fn hold_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
-        self.change_transfer(cx, name, &[Stage::Offered], |machine, _, at| {
+        self.change_transfer(cx, name, &[TransferStage::Offered], |machine, _, at| {
             (machine.transfers.entries[at].is_held, machine.todo.routing) = (true, true);
         })
     }
 
     /// Records that the grant is about to be sent. If this returns false, the caller must not send the grant.
     pub fn grant_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
-        self.change_transfer(cx, name, &[Stage::Offered], |machine, _, at| {
+        self.change_transfer(cx, name, &[TransferStage::Offered], |machine, _, at| {
             let transfer = &mut machine.transfers.entries[at].transfer;
             if transfer.has_stock_peer {
-                transfer.advance_to(Stage::Released);
+                transfer.advance_to(TransferStage::Released);
             }
         })
     }
@@ -120,29 +120,29 @@ impl Machine {
     /// Advances an import to `Prepared`. Requires: the source's grant has arrived, and the replicas have all preceding
     /// writes.
     pub fn prepare_import(&mut self, cx: &mut Cx<'_>, name: &MigrationId, has_stock_peer: bool) -> bool {
-        self.change_transfer(cx, name, &[Stage::Importing], |machine, cx, at| {
+        self.change_transfer(cx, name, &[TransferStage::Importing], |machine, cx, at| {
             machine.transfers.entries[at].transfer.has_stock_peer = has_stock_peer;
-            machine.set_stage(cx, at, Stage::Prepared);
+            machine.set_stage(cx, at, TransferStage::Prepared);
         })
     }
 
     /// Aborts a migration. Returns false if it is too late to abort.
     pub fn give_up_transfer(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
-        let mut stages = vec![Stage::Exporting, Stage::Offered, Stage::Importing];
+        let mut stages = vec![TransferStage::Exporting, TransferStage::Offered, TransferStage::Importing];
         // The target may abort a prepared import only if the source runs Redis or Valkey. A Balas source must make that
         // decision itself, because an earlier master of the target shard may already have taken the slots.
         if self.transfers().any(|transfer| transfer.name == *name && transfer.has_stock_peer) {
-            stages.push(Stage::Prepared);
+            stages.push(TransferStage::Prepared);
         }
         self.change_transfer(cx, name, &stages, |machine, cx, at| {
             let is_source = machine.transfers.entries[at].transfer.stage.is_source_side();
-            machine.set_stage(cx, at, if is_source { Stage::Withdrawn } else { Stage::Abandoned });
+            machine.set_stage(cx, at, if is_source { TransferStage::Withdrawn } else { TransferStage::Abandoned });
         })
     }
 
     /// Records that an export's connection has closed, so a Redis or Valkey target can no longer receive the grant.
     pub fn note_disconnected(&mut self, cx: &mut Cx<'_>, name: &MigrationId) {
-        self.change_transfer(cx, name, &[Stage::Released], |machine, cx, at| {
+        self.change_transfer(cx, name, &[TransferStage::Released], |machine, cx, at| {
             machine.transfers.entries[at].disconnected_ms.get_or_insert(cx.steady_ms);
         });
     }
@@ -150,7 +150,7 @@ impl Machine {
     /// Removes a finished migration. Requires: the replicas have confirmed its final stage, and this node has no keys
     /// in slots that it does not own.
     pub fn end_transfer(&mut self, cx: &mut Cx<'_>, name: &MigrationId) {
-        let stages = [Stage::Left, Stage::Withdrawn, Stage::Taken, Stage::Abandoned];
+        let stages = [TransferStage::Left, TransferStage::Withdrawn, TransferStage::Taken, TransferStage::Abandoned];
         self.change_transfer(cx, name, &stages, |machine, _, at| {
             machine.transfers.entries.remove(at);
             machine.transfers.has_changed = true;
@@ -163,7 +163,7 @@ impl Machine {
         &mut self,
         cx: &mut Cx<'_>,
         name: &MigrationId,
-        stages: &[Stage],
+        stages: &[TransferStage],
         change: impl FnOnce(&mut Machine, &mut Cx<'_>, usize),
     ) -> bool {
         let is_due = |at: &usize| {

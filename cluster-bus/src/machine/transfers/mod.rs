@@ -29,7 +29,7 @@ mod shard;
 use super::node::NodeIdx;
 use super::{Cx, LogLevel, Machine, log, notice};
 use crate::id::{MigrationId, NodeId};
-use crate::transfer::{Stage, Transfer};
+use crate::transfer::{TransferStage, Transfer};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
@@ -96,16 +96,16 @@ impl TransferTable {
 
     /// Whether the target of a migration may take this slot.
     pub(super) fn has_offered(&self, slot: Slot) -> bool {
-        self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, Stage::Offered | Stage::Released))
+        self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, TransferStage::Offered | TransferStage::Released))
     }
 
     /// Whether this shard may have taken this slot in a migration that has not ended.
     pub(super) fn may_have_taken(&self, slot: Slot) -> bool {
-        self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, Stage::Prepared | Stage::Taken))
+        self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, TransferStage::Prepared | TransferStage::Taken))
     }
 
     pub(super) fn has_prepared(&self) -> bool {
-        self.iter().any(|transfer| matches!(transfer.stage, Stage::Prepared | Stage::Taken))
+        self.iter().any(|transfer| matches!(transfer.stage, TransferStage::Prepared | TransferStage::Taken))
     }
 
     pub(super) fn clear(&mut self) {
@@ -121,7 +121,7 @@ impl Machine {
 
     /// Returns a migration's stage, and whether every electable replica has confirmed it. `Taken` counts as confirmed
     /// only once the source has acknowledged it too.
-    pub fn stage_of(&self, name: &MigrationId) -> Option<(Stage, bool)> {
+    pub fn stage_of(&self, name: &MigrationId) -> Option<(TransferStage, bool)> {
         let entry = &self.transfers.entries[self.transfers.position(name)?];
         Some((entry.transfer.stage, entry.is_known && !self.awaits_source(entry) && !self.may_be_outranked()))
     }
@@ -147,7 +147,7 @@ impl Machine {
 
     /// Whether the source may still claim the slots that this shard has taken.
     fn awaits_source(&self, entry: &TransferEntry) -> bool {
-        entry.transfer.stage == Stage::Taken
+        entry.transfer.stage == TransferStage::Taken
             && !entry.has_source_left
             && !entry.transfer.has_stock_peer
             && self.peer_of(&entry.transfer).is_some_and(|peer| self.nodes[peer].shard != self.me().shard)
@@ -206,7 +206,7 @@ impl Machine {
             && self.count_masters().1 >= self.quorum()
     }
 
-    fn set_stage(&mut self, cx: &mut Cx<'_>, at: usize, stage: Stage) {
+    fn set_stage(&mut self, cx: &mut Cx<'_>, at: usize, stage: TransferStage) {
         self.transfers.entries[at].transfer.advance_to(stage);
         self.begin_stage(cx, at);
     }
@@ -219,7 +219,7 @@ impl Machine {
         (entry.since_ms, entry.told_ms) = (cx.steady_ms, None);
         (entry.confirmed, entry.is_known) = (Vec::new(), false);
         (entry.is_answered, entry.has_source_left) = (false, false);
-        if matches!(stage, Stage::Left | Stage::Abandoned) {
+        if matches!(stage, TransferStage::Left | TransferStage::Abandoned) {
             self.transfers.discarded.extend(entry.transfer.slots.iter());
         }
         self.transfers.has_changed = true;
@@ -227,7 +227,7 @@ impl Machine {
         self.todo.save = true;
         // Use fsync for the stages that must survive a crash.
         self.todo.fsync |=
-            matches!(stage, Stage::Offered | Stage::Left | Stage::Withdrawn | Stage::Prepared | Stage::Taken);
+            matches!(stage, TransferStage::Offered | TransferStage::Left | TransferStage::Withdrawn | TransferStage::Prepared | TransferStage::Taken);
     }
 
     /// Advances all migrations. Runs at the end of every call into the state machine.
@@ -251,7 +251,7 @@ impl Machine {
 
     /// Asserts the invariants of a master's migrations. Runs after each call into the state machine.
     pub(super) fn assert_transfers(&self) {
-        use Stage::*;
+        use TransferStage::*;
         for (at, entry) in self.transfers.entries.iter().enumerate().filter(|_| self.me().is_master()) {
             let transfer = &entry.transfer;
             let stage = transfer.stage;
@@ -285,13 +285,13 @@ impl Machine {
         let all = transfer.slots.len();
         let is_gone = peer.is_none();
         let next = match transfer.stage {
-            Stage::Offered if mine < all => Some(Stage::Left),
-            Stage::Released if mine == 0 || theirs > 0 => Some(Stage::Left),
-            Stage::Exporting if mine < all => Some(Stage::Withdrawn),
-            Stage::Exporting | Stage::Offered | Stage::Released if is_gone => Some(Stage::Withdrawn),
-            Stage::Prepared if mine == all => Some(Stage::Taken),
-            Stage::Importing | Stage::Prepared if is_gone => Some(Stage::Abandoned),
-            Stage::Importing if theirs < all => Some(Stage::Abandoned),
+            TransferStage::Offered if mine < all => Some(TransferStage::Left),
+            TransferStage::Released if mine == 0 || theirs > 0 => Some(TransferStage::Left),
+            TransferStage::Exporting if mine < all => Some(TransferStage::Withdrawn),
+            TransferStage::Exporting | TransferStage::Offered | TransferStage::Released if is_gone => Some(TransferStage::Withdrawn),
+            TransferStage::Prepared if mine == all => Some(TransferStage::Taken),
+            TransferStage::Importing | TransferStage::Prepared if is_gone => Some(TransferStage::Abandoned),
+            TransferStage::Importing if theirs < all => Some(TransferStage::Abandoned),
             _ => None,
         };
         if let Some(peer) = peer {
@@ -309,7 +309,7 @@ impl Machine {
             self.unassign(slot);
             self.assign(slot, self.me);
         }
-        self.set_stage(cx, at, Stage::Taken);
+        self.set_stage(cx, at, TransferStage::Taken);
         self.claim(cx, at);
         notice(
             cx,

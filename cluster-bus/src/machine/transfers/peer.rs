@@ -7,7 +7,7 @@
 
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log};
-use crate::transfer::{Stage, Transfer};
+use crate::transfer::{TransferStage, Transfer};
 use crate::wire::{Extension, Header, HeartbeatKind};
 use protocol::slot_set::bitmap_has;
 
@@ -28,16 +28,16 @@ impl Machine {
         let stage = entry.transfer.stage;
         let is_disconnected = entry.disconnected_ms.is_some();
         // The target is waiting for `Left`, so send it once without being asked.
-        let has_left = stage == Stage::Left && entry.is_known && entry.told_ms.is_none();
+        let has_left = stage == TransferStage::Left && entry.is_known && entry.told_ms.is_none();
         let is_open = has_left && !entry.transfer.has_stock_peer && self.speaks_for_shard(cx)
-            || stage == Stage::Released
-            || stage == Stage::Prepared && entry.is_known
+            || stage == TransferStage::Released
+            || stage == TransferStage::Prepared && entry.is_known
             || self.awaits_source(entry);
         let Some(peer) = self.peer_of(&entry.transfer).filter(|_| is_open) else { return };
         let is_due = entry.told_ms.is_none_or(|told_ms| cx.steady_ms - told_ms >= REPEAT_MS);
         match (entry.transfer.has_stock_peer, stage, is_disconnected) {
-            (true, Stage::Prepared, false) if self.speaks_for_shard(cx) => self.take_slots(cx, at),
-            (true, Stage::Released, true) if self.nodes[peer].is_failed() => self.take_back(cx, at),
+            (true, TransferStage::Prepared, false) if self.speaks_for_shard(cx) => self.take_slots(cx, at),
+            (true, TransferStage::Released, true) if self.nodes[peer].is_failed() => self.take_back(cx, at),
             (true, _, false) => {}
             (has_stock_peer, ..) if is_due => {
                 let transfer = entry.transfer.clone();
@@ -59,14 +59,14 @@ impl Machine {
     /// `Left`.
     fn follow_answer(&mut self, cx: &mut Cx<'_>, at: usize) {
         let entry = &mut self.transfers.entries[at];
-        if entry.transfer.stage == Stage::Prepared {
+        if entry.transfer.stage == TransferStage::Prepared {
             return self.take_slots(cx, at);
         }
         (entry.is_answered, entry.has_source_left) = (false, true);
         self.claim(cx, at);
     }
 
-    fn send_stage(&mut self, cx: &mut Cx<'_>, link: LinkId, transfer: &Transfer, stage: Stage) {
+    fn send_stage(&mut self, cx: &mut Cx<'_>, link: LinkId, transfer: &Transfer, stage: TransferStage) {
         let extension = Extension::Handover(Transfer { stage, ..transfer.clone() });
         self.send_heartbeat_with(cx, link, HeartbeatKind::Pong, vec![extension]);
     }
@@ -80,7 +80,7 @@ impl Machine {
                 LogLevel::Warning,
                 format!("The target of migration {name} has not claimed the slots. Keeping them."),
             );
-            self.set_stage(cx, at, Stage::Withdrawn);
+            self.set_stage(cx, at, TransferStage::Withdrawn);
             self.claim(cx, at);
         }
     }
@@ -122,7 +122,7 @@ impl Machine {
         sender: NodeIdx,
         header: &Header<'_>,
         theirs: &Transfer,
-    ) -> Option<Stage> {
+    ) -> Option<TransferStage> {
         let own = at.map(|at| (at, &self.transfers.entries[at]));
         let own = own.map(|(at, entry)| (at, entry.transfer.stage, entry.is_known, entry.is_held));
         // Count unowned slots as the sender's: a slot is briefly unowned if its owner became a replica before the
@@ -133,43 +133,43 @@ impl Machine {
         // its successor migrated them back. This node must not override that claim with a greater epoch.
         let has_them_again = theirs.slots.iter().any(|slot| bitmap_has(header.slots, slot));
         match (theirs.stage, own) {
-            (Stage::Abandoned, Some((at, Stage::Released, ..))) => self.set_stage(cx, at, Stage::Withdrawn),
-            (Stage::Withdrawn, Some((at, Stage::Prepared, ..)))
-            | (Stage::Released, Some((at, Stage::Importing, ..))) => {
-                self.set_stage(cx, at, Stage::Abandoned);
+            (TransferStage::Abandoned, Some((at, TransferStage::Released, ..))) => self.set_stage(cx, at, TransferStage::Withdrawn),
+            (TransferStage::Withdrawn, Some((at, TransferStage::Prepared, ..)))
+            | (TransferStage::Released, Some((at, TransferStage::Importing, ..))) => {
+                self.set_stage(cx, at, TransferStage::Abandoned);
             }
-            (Stage::Taken, Some((_, Stage::Offered | Stage::Released, ..))) => {
+            (TransferStage::Taken, Some((_, TransferStage::Offered | TransferStage::Released, ..))) => {
                 // Accept the target's claims regardless of its epoch.
                 self.slots
                     .unclaimed
                     .extend(theirs.slots.iter().filter(|slot| bitmap_has(header.slots, *slot)));
                 self.apply_slot_claims(cx, sender, header.config_epoch, header.slots);
             }
-            (Stage::Left, Some((at, Stage::Taken, ..)))
+            (TransferStage::Left, Some((at, TransferStage::Taken, ..)))
                 if header.config_epoch < self.me().config_epoch || has_them_again =>
             {
                 self.transfers.entries[at].has_source_left = true;
                 self.todo.routing = true;
             }
             _ if !self.speaks_for_shard(cx) => {}
-            (Stage::Taken, None | Some((_, Stage::Left, true, _))) => return Some(Stage::Left),
-            (Stage::Prepared, Some((at, stage @ (Stage::Offered | Stage::Released), _, true))) => {
+            (TransferStage::Taken, None | Some((_, TransferStage::Left, true, _))) => return Some(TransferStage::Left),
+            (TransferStage::Prepared, Some((at, stage @ (TransferStage::Offered | TransferStage::Released), _, true))) => {
                 // No need to save or replicate this step: after a restart or failover, `Offered` is treated as
                 // `Released`.
                 let entry = &mut self.transfers.entries[at];
-                if stage == Stage::Offered {
-                    entry.transfer.advance_to(Stage::Released);
+                if stage == TransferStage::Offered {
+                    entry.transfer.advance_to(TransferStage::Released);
                 }
                 entry.told_ms = Some(cx.steady_ms);
-                return Some(Stage::Released);
+                return Some(TransferStage::Released);
             }
-            (Stage::Prepared, None | Some((_, Stage::Left | Stage::Withdrawn, true, _))) => {
+            (TransferStage::Prepared, None | Some((_, TransferStage::Left | TransferStage::Withdrawn, true, _))) => {
                 // The migration is over on this side. Answer `Released` if the sender's shard already owns the slots,
                 // which happens if the sender's predecessor took them.
-                return Some(if are_senders { Stage::Released } else { Stage::Withdrawn });
+                return Some(if are_senders { TransferStage::Released } else { TransferStage::Withdrawn });
             }
-            (Stage::Released, Some((at, Stage::Prepared, ..)))
-            | (Stage::Left, Some((at, Stage::Taken, ..))) => {
+            (TransferStage::Released, Some((at, TransferStage::Prepared, ..)))
+            | (TransferStage::Left, Some((at, TransferStage::Taken, ..))) => {
                 let entry = &mut self.transfers.entries[at];
                 entry.is_answered = !entry.has_source_left;
                 // The claim must wait until all synchronous replicas know the latest epoch, or one of them could be
@@ -181,10 +181,10 @@ impl Machine {
                     self.send_heartbeat(cx, link, HeartbeatKind::Ping);
                 }
             }
-            (Stage::Released, None | Some((_, Stage::Abandoned, true, _))) if are_senders => {
-                return Some(Stage::Abandoned);
+            (TransferStage::Released, None | Some((_, TransferStage::Abandoned, true, _))) if are_senders => {
+                return Some(TransferStage::Abandoned);
             }
-            (Stage::Released, None | Some((_, Stage::Taken, ..))) => return Some(Stage::Taken),
+            (TransferStage::Released, None | Some((_, TransferStage::Taken, ..))) => return Some(TransferStage::Taken),
             _ => {}
         }
         None
@@ -196,7 +196,7 @@ impl Machine {
         let stage = entry.transfer.stage;
         if self.nodes[sender].abilities.knows_transfers
             || entry.transfer.has_stock_peer
-            || !(matches!(stage, Stage::Released | Stage::Prepared) || self.awaits_source(entry))
+            || !(matches!(stage, TransferStage::Released | TransferStage::Prepared) || self.awaits_source(entry))
             || self.peer_of(&entry.transfer) != Some(sender)
         {
             return;
@@ -204,7 +204,7 @@ impl Machine {
         let entry = &mut self.transfers.entries[at];
         (entry.transfer.has_stock_peer, entry.disconnected_ms) = (true, Some(cx.steady_ms));
         // Slots that were already taken may have new writes, so this node must keep them by taking a greater epoch.
-        entry.is_answered = stage == Stage::Taken;
+        entry.is_answered = stage == TransferStage::Taken;
         self.transfers.has_changed = true;
         self.todo.save_and_update();
     }
@@ -226,11 +226,11 @@ impl Machine {
         let claims = entry.transfer.slots.iter().any(|slot| bitmap_has(header.slots, slot));
         let is_free = |slot| self.is_in_shard_of(slot, sender) || self.is_in_shard_of(slot, self.me);
         match entry.transfer.stage {
-            Stage::Released if !claims => self.take_back(cx, at),
-            Stage::Prepared if claims || !entry.transfer.slots.iter().all(is_free) => {
-                self.set_stage(cx, at, Stage::Abandoned)
+            TransferStage::Released if !claims => self.take_back(cx, at),
+            TransferStage::Prepared if claims || !entry.transfer.slots.iter().all(is_free) => {
+                self.set_stage(cx, at, TransferStage::Abandoned)
             }
-            Stage::Prepared if self.speaks_for_shard(cx) => self.take_slots(cx, at),
+            TransferStage::Prepared if self.speaks_for_shard(cx) => self.take_slots(cx, at),
             _ => {}
         }
     }

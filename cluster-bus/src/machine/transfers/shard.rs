@@ -4,7 +4,7 @@
 use super::TransferEntry;
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
-use crate::transfer::{Stage, Transfer};
+use crate::transfer::{TransferStage, Transfer};
 use crate::wire::{Extension, Header, HeartbeatKind};
 
 /// How long an asynchronous master waits for a replica to confirm a stage. The limit applies only while a majority of
@@ -66,9 +66,9 @@ impl Machine {
             self.todo.fsync |= is_new
                 && matches!(
                     transfer.stage,
-                    Stage::Offered | Stage::Left | Stage::Withdrawn | Stage::Prepared
+                    TransferStage::Offered | TransferStage::Left | TransferStage::Withdrawn | TransferStage::Prepared
                 );
-            if let (Stage::Left, Some(target)) = (transfer.stage, self.peer_of(transfer)) {
+            if let (TransferStage::Left, Some(target)) = (transfer.stage, self.peer_of(transfer)) {
                 // Assign the slots to the target now, because its claim may arrive later. Otherwise, this replica would
                 // inherit them if it were promoted meanwhile.
                 for slot in transfer.slots.iter() {
@@ -78,7 +78,7 @@ impl Machine {
                     }
                 }
             }
-            if matches!(transfer.stage, Stage::Left | Stage::Abandoned) {
+            if matches!(transfer.stage, TransferStage::Left | TransferStage::Abandoned) {
                 self.transfers.discarded.extend(transfer.slots.iter());
             }
         }
@@ -113,7 +113,7 @@ impl Machine {
         };
         let entry = &mut self.transfers.entries[at];
         entry.is_known = is_known;
-        if is_known && entry.transfer.stage == Stage::Withdrawn {
+        if is_known && entry.transfer.stage == TransferStage::Withdrawn {
             self.todo.routing |= std::mem::take(&mut entry.is_held);
         }
     }
@@ -133,9 +133,9 @@ impl Machine {
                 .transfers
                 .entries
                 .iter_mut()
-                .filter(|entry| is_alone && entry.transfer.stage == Stage::Prepared);
+                .filter(|entry| is_alone && entry.transfer.stage == TransferStage::Prepared);
             for entry in prepared {
-                entry.transfer.stage = Stage::Importing;
+                entry.transfer.stage = TransferStage::Importing;
             }
             self.inherit_transfers(cx);
         }
@@ -148,15 +148,15 @@ impl Machine {
             let entry = &mut self.transfers.entries[at];
             let is_owner = entry.transfer.slots.iter().all(|slot| self.slots.owner(slot) == Some(self.me));
             let stage = match entry.transfer.stage {
-                Stage::Exporting => Stage::Withdrawn,
-                Stage::Offered => Stage::Released,
-                Stage::Importing => Stage::Abandoned,
+                TransferStage::Exporting => TransferStage::Withdrawn,
+                TransferStage::Offered => TransferStage::Released,
+                TransferStage::Importing => TransferStage::Abandoned,
                 // Go back to `Prepared` to take the slots again: while this node was a replica, it accepted a stale
                 // claim from the source.
-                Stage::Taken if !is_owner => Stage::Prepared,
+                TransferStage::Taken if !is_owner => TransferStage::Prepared,
                 stage => stage,
             };
-            (entry.is_held, entry.disconnected_ms) = (stage == Stage::Released, Some(cx.steady_ms));
+            (entry.is_held, entry.disconnected_ms) = (stage == TransferStage::Released, Some(cx.steady_ms));
             entry.transfer.stage = stage;
             self.begin_stage(cx, at);
         }

@@ -13,7 +13,7 @@ use super::{BloomValue, GrowthPolicy, Layer, LayerParams, are_consistent};
 pub const HEADER_CURSOR: u64 = 1;
 
 /// A parsed and validated header chunk.
-pub struct Header {
+pub struct BloomHeader {
     growth: GrowthPolicy,
     /// The dimensions and item count of each layer.
     layers: Vec<(LayerParams, u64)>,
@@ -25,8 +25,8 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*head)
 }
 
-impl Header {
-    pub fn parse(mut bytes: &[u8]) -> Option<Header> {
+impl BloomHeader {
+    pub fn parse(mut bytes: &[u8]) -> Option<BloomHeader> {
         let rest = &mut bytes;
         let long = |rest: &mut &[u8]| take(rest).map(u64::from_le_bytes);
         let short = |rest: &mut &[u8]| take(rest).map(u32::from_le_bytes);
@@ -41,7 +41,7 @@ impl Header {
         };
         let layers: Vec<_> = (0..layer_count).map(layer).collect::<Option<_>>()?;
         let is_valid = rest.is_empty() && are_consistent(count, layers.iter().map(|&(_, count)| count));
-        is_valid.then_some(Header { growth, layers })
+        is_valid.then_some(BloomHeader { growth, layers })
     }
 
     /// Returns the total size of all bitmaps in bytes.

@@ -36,7 +36,7 @@ fn a_filter_has_the_bits_that_redis_sets() {
 fn chunks_of_any_size_rebuild_a_filter() {
     let mut original = filter(10, 0.0001, 400);
     add(&mut original, 0..5000);
-    let mut copy = Header::parse(&original.header()).unwrap().allocate();
+    let mut copy = BloomHeader::parse(&original.header()).unwrap().allocate();
     assert!(copy.bytes() > 3 << 20);
     for (cursor, chunk) in chunks(&original, 700_001) {
         copy.load_chunk(cursor, &chunk).unwrap();

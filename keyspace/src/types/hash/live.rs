@@ -1,7 +1,7 @@
 //! `LiveFields`: the view of a hash that commands use. It hides fields that have expired but have not been removed yet.
 
 use super::plain::PlainHash;
-use super::timed::TimedHash;
+use super::timed::ExpiringHash;
 use super::{Field, HashValue, Pair, Pairs, PairsRepr, Repr};
 use crate::thin::SharedBytes;
 use crate::types::listpack::Element;
@@ -49,8 +49,8 @@ impl<'a> LiveFields<'a> {
         match &self.hash.repr {
             Repr::Plain(PlainHash::Table(table)) => table.share(name, 1),
             Repr::Timed(timed) => match &**timed {
-                TimedHash::Table(table) => table.share(name),
-                TimedHash::FlatRecords(_) => Some(SharedBytes::copy_of(&value.to_text())),
+                ExpiringHash::Table(table) => table.share(name),
+                ExpiringHash::FlatRecords(_) => Some(SharedBytes::copy_of(&value.to_text())),
             },
             Repr::Plain(PlainHash::FlatRecords(_)) => Some(SharedBytes::copy_of(&value.to_text())),
         }
@@ -92,7 +92,7 @@ impl<'a> LiveFields<'a> {
             Repr::Plain(plain) => return plain.random_with_repeats(count, rng),
             Repr::Timed(timed) => &**timed,
         };
-        if let TimedHash::Table(table) = timed {
+        if let ExpiringHash::Table(table) = timed {
             let overdue = table.overdue_len(self.now_ms);
             return (0..count).filter_map(|_| table.random(overdue, rng)).map(Field::pair).collect();
         }
@@ -108,7 +108,7 @@ impl<'a> LiveFields<'a> {
         };
         let overdue = timed.overdue_len(self.now_ms);
         let len = timed.len() - overdue;
-        if let TimedHash::Table(table) = timed
+        if let ExpiringHash::Table(table) = timed
             && count < len / 4
         {
             let mut drawn = BTreeMap::new();

@@ -6,7 +6,7 @@
 //! | `hashtable` | a table of fields and values, or flat records while there are few | otherwise |
 //! | `listpackex` | a `listpack`, and the expiries | if fields of a `listpack` have an expiry |
 //!
-//! A hash is a [`TimedHash`] while any field has an expiry, and a [`PlainHash`] otherwise. This module does not read
+//! A hash is a [`ExpiringHash`] while any field has an expiry, and a [`PlainHash`] otherwise. This module does not read
 //! the clock: an expired field stays until it is explicitly removed, and the methods of [`HashValue`] treat it like any
 //! other field. Commands read through [`HashValue::live`], which hides expired fields.
 
@@ -30,8 +30,8 @@ use crate::types::packed;
 use crate::types::value_type::{FromPack, ValueType};
 use plain::PlainHash;
 use std::borrow::Cow;
-use timed::TimedHash;
-use timed_flat::TimedFlat;
+use timed::ExpiringHash;
+use timed_flat::ExpiringFlatHash;
 
 #[derive(Clone, Debug)]
 pub struct HashValue {
@@ -42,7 +42,7 @@ pub struct HashValue {
 enum Repr {
     Plain(PlainHash),
     /// **Invariant:** at least one field has an expiry.
-    Timed(Box<TimedHash>),
+    Timed(Box<ExpiringHash>),
 }
 
 /// A hash's encoding, as exposed to the RDB writer. For `Table`, read the fields with [`HashValue::iter`]. For `Timed`,
@@ -157,7 +157,7 @@ impl ValueType for HashValue {
         match &self.repr {
             Repr::Plain(plain) => matches!(plain, PlainHash::FlatRecords(flat) if flat.reports_hashtable()),
             Repr::Timed(timed) => {
-                matches!(&**timed, TimedHash::FlatRecords(flat) if flat.records.reports_hashtable())
+                matches!(&**timed, ExpiringHash::FlatRecords(flat) if flat.records.reports_hashtable())
             }
         }
     }
@@ -205,8 +205,8 @@ impl ValueType for HashValue {
         match &self.repr {
             Repr::Plain(fields) => Some((Packing::Hash, Cow::Borrowed(fields.pack()?))),
             Repr::Timed(timed) => match &**timed {
-                TimedHash::FlatRecords(flat) => Some((Packing::TimedHash, Cow::Owned(flat.pack()?))),
-                TimedHash::Table(_) => None,
+                ExpiringHash::FlatRecords(flat) => Some((Packing::TimedHash, Cow::Owned(flat.pack()?))),
+                ExpiringHash::Table(_) => None,
             },
         }
     }
@@ -216,7 +216,7 @@ impl FromPack for HashValue {
     fn from_pack(packing: Packing, bytes: PackBytes) -> Self {
         if packing == Packing::TimedHash {
             return HashValue {
-                repr: Repr::Timed(Box::new(TimedHash::FlatRecords(TimedFlat::from_pack(bytes)))),
+                repr: Repr::Timed(Box::new(ExpiringHash::FlatRecords(ExpiringFlatHash::from_pack(bytes)))),
             };
         }
         HashValue::plain(PlainHash::from_pack(bytes))
@@ -273,7 +273,7 @@ impl HashValue {
     }
 
     #[inline]
-    fn timed(&self) -> Option<&TimedHash> {
+    fn timed(&self) -> Option<&ExpiringHash> {
         match &self.repr {
             Repr::Plain(_) => None,
             Repr::Timed(timed) => Some(timed),
@@ -375,9 +375,9 @@ impl HashValue {
 
     /// Applies a change that may add the first expiry or remove the last, and converts the representation accordingly.
     #[inline(never)]
-    fn change_timed<R>(&mut self, change: impl FnOnce(&mut TimedHash) -> R) -> R {
+    fn change_timed<R>(&mut self, change: impl FnOnce(&mut ExpiringHash) -> R) -> R {
         let mut timed = match std::mem::take(self).repr {
-            Repr::Plain(plain) => Box::new(TimedHash::of(plain)),
+            Repr::Plain(plain) => Box::new(ExpiringHash::of(plain)),
             Repr::Timed(timed) => timed,
         };
         let result = change(&mut timed);

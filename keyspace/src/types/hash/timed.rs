@@ -3,29 +3,29 @@
 
 use super::Field;
 use super::plain::PlainHash;
-use super::timed_flat::TimedFlat;
-use super::timed_table::TimedTable;
+use super::timed_flat::ExpiringFlatHash;
+use super::timed_table::ExpiringHashTable;
 use crate::defragmenter::Defragmenter;
 use crate::types::Limits;
 use crate::types::flat::{FlatRecords, HASHTABLE_MAX_RECORDS};
 use crate::types::bytes::INLINE_MAX;
 
 #[derive(Clone, Debug)]
-pub(super) enum TimedHash {
-    FlatRecords(TimedFlat),
-    Table(Box<TimedTable>),
+pub(super) enum ExpiringHash {
+    FlatRecords(ExpiringFlatHash),
+    Table(Box<ExpiringHashTable>),
 }
 
-impl Default for TimedHash {
+impl Default for ExpiringHash {
     fn default() -> Self {
-        TimedHash::FlatRecords(TimedFlat::default())
+        ExpiringHash::FlatRecords(ExpiringFlatHash::default())
     }
 }
 
-impl TimedHash {
-    pub(super) fn of(plain: PlainHash) -> TimedHash {
+impl ExpiringHash {
+    pub(super) fn of(plain: PlainHash) -> ExpiringHash {
         match plain {
-            PlainHash::FlatRecords(flat) => TimedHash::FlatRecords(TimedFlat::of(flat)),
+            PlainHash::FlatRecords(flat) => ExpiringHash::FlatRecords(ExpiringFlatHash::of(flat)),
             // For a table that has shrunk this far, a second table and an expiry index would double the memory.
             PlainHash::Table(table) if table.len() <= HASHTABLE_MAX_RECORDS && table.memory_bytes() <= INLINE_MAX => {
                 let mut flat = FlatRecords::default();
@@ -33,102 +33,102 @@ impl TimedHash {
                 for record in table.iter() {
                     flat.insert(record);
                 }
-                TimedHash::FlatRecords(TimedFlat::of(flat))
+                ExpiringHash::FlatRecords(ExpiringFlatHash::of(flat))
             }
-            PlainHash::Table(table) => TimedHash::Table(Box::new(TimedTable::of(*table))),
+            PlainHash::Table(table) => ExpiringHash::Table(Box::new(ExpiringHashTable::of(*table))),
         }
     }
 
     /// Moves the fields into a plain hash. Requires: no field has an expiry.
     pub(super) fn take_plain(&mut self) -> PlainHash {
         match self {
-            TimedHash::FlatRecords(flat) => PlainHash::FlatRecords(flat.take_records()),
-            TimedHash::Table(table) => PlainHash::Table(Box::new(table.take_lasting())),
+            ExpiringHash::FlatRecords(flat) => PlainHash::FlatRecords(flat.take_records()),
+            ExpiringHash::Table(table) => PlainHash::Table(Box::new(table.take_lasting())),
         }
     }
 
     pub(super) fn encoding_name(&self) -> &'static str {
         match self {
-            TimedHash::FlatRecords(flat) if !flat.records.reports_hashtable() => "listpackex",
+            ExpiringHash::FlatRecords(flat) if !flat.records.reports_hashtable() => "listpackex",
             _ => "hashtable",
         }
     }
 
     pub(super) fn len(&self) -> usize {
         match self {
-            TimedHash::FlatRecords(flat) => flat.len(),
-            TimedHash::Table(table) => table.len(),
+            ExpiringHash::FlatRecords(flat) => flat.len(),
+            ExpiringHash::Table(table) => table.len(),
         }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
         size_of::<Self>()
             + match self {
-                TimedHash::FlatRecords(flat) => flat.memory_bytes(),
-                TimedHash::Table(table) => table.memory_bytes(),
+                ExpiringHash::FlatRecords(flat) => flat.memory_bytes(),
+                ExpiringHash::Table(table) => table.memory_bytes(),
             }
     }
 
     pub(super) fn unshared_bytes(&self) -> usize {
         match self {
-            TimedHash::FlatRecords(flat) => flat.memory_bytes(),
-            TimedHash::Table(table) => table.unshared_bytes(),
+            ExpiringHash::FlatRecords(flat) => flat.memory_bytes(),
+            ExpiringHash::Table(table) => table.unshared_bytes(),
         }
     }
 
     pub(super) fn free_effort(&self) -> usize {
         match self {
-            TimedHash::FlatRecords(_) => 1,
-            TimedHash::Table(table) => table.free_effort(),
+            ExpiringHash::FlatRecords(_) => 1,
+            ExpiringHash::Table(table) => table.free_effort(),
         }
     }
 
     pub(super) fn first_ms(&self) -> Option<i64> {
         match self {
-            TimedHash::FlatRecords(flat) => flat.first_ms(),
-            TimedHash::Table(table) => table.first_ms(),
+            ExpiringHash::FlatRecords(flat) => flat.first_ms(),
+            ExpiringHash::Table(table) => table.first_ms(),
         }
     }
 
     pub(super) fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
-        if let TimedHash::Table(table) = self {
+        if let ExpiringHash::Table(table) = self {
             names.for_each(|name| table.prefetch(crate::hash::hash(name)));
         }
     }
 
     pub(super) fn find(&self, name: &[u8]) -> Option<Field<'_>> {
         match self {
-            TimedHash::FlatRecords(flat) => flat.find(name),
-            TimedHash::Table(table) => table.find(name),
+            ExpiringHash::FlatRecords(flat) => flat.find(name),
+            ExpiringHash::Table(table) => table.find(name),
         }
     }
 
     /// Returns the fields that have not expired.
     pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
         match self {
-            TimedHash::FlatRecords(flat) => {
+            ExpiringHash::FlatRecords(flat) => {
                 Box::new(flat.iter().filter(move |field| !field.is_overdue(now_ms)))
             }
-            TimedHash::Table(table) => table.live(now_ms),
+            ExpiringHash::Table(table) => table.live(now_ms),
         }
     }
 
     /// Visits the next batch of fields. Returns the next cursor, or 0 when the scan is complete.
     pub(super) fn scan(&self, cursor: u64, visit: impl FnMut(Field<'_>)) -> u64 {
         match self {
-            TimedHash::FlatRecords(flat) => {
+            ExpiringHash::FlatRecords(flat) => {
                 flat.iter().for_each(visit);
                 0
             }
-            TimedHash::Table(table) => table.scan(cursor, visit),
+            ExpiringHash::Table(table) => table.scan(cursor, visit),
         }
     }
 
     pub(super) fn overdue_len(&self, now_ms: i64) -> usize {
         match self {
-            TimedHash::FlatRecords(flat) if flat.first_ms().is_none_or(|first_ms| first_ms >= now_ms) => 0,
-            TimedHash::FlatRecords(flat) => flat.iter().filter(|field| field.is_overdue(now_ms)).count(),
-            TimedHash::Table(table) => table.overdue_len(now_ms),
+            ExpiringHash::FlatRecords(flat) if flat.first_ms().is_none_or(|first_ms| first_ms >= now_ms) => 0,
+            ExpiringHash::FlatRecords(flat) => flat.iter().filter(|field| field.is_overdue(now_ms)).count(),
+            ExpiringHash::Table(table) => table.overdue_len(now_ms),
         }
     }
 
@@ -137,12 +137,12 @@ impl TimedHash {
         let is_overdue = |field: &Field<'_>| field.is_overdue(now_ms);
         let name = |field: Field<'_>| field.name.to_vec().into_boxed_slice();
         match self {
-            TimedHash::FlatRecords(flat) => {
+            ExpiringHash::FlatRecords(flat) => {
                 let mut fields: Vec<_> = flat.iter().filter(is_overdue).collect();
                 fields.sort_by_key(|field| field.expires_at_ms);
                 fields.into_iter().take(most).map(name).collect()
             }
-            TimedHash::Table(table) => {
+            ExpiringHash::Table(table) => {
                 table.by_deadline(0).take_while(is_overdue).take(most).map(name).collect()
             }
         }
@@ -151,15 +151,15 @@ impl TimedHash {
 
 // ---- Changes ---------------------------------------------------------------------------------------------
 
-impl TimedHash {
+impl ExpiringHash {
     pub(super) fn convert_if(&mut self, needs_table: impl FnOnce(&mut FlatRecords<2>) -> bool) {
-        let TimedHash::FlatRecords(flat) = self else { return };
+        let ExpiringHash::FlatRecords(flat) = self else { return };
         if needs_table(&mut flat.records) {
-            let mut table = Box::<TimedTable>::default();
+            let mut table = Box::<ExpiringHashTable>::default();
             for Field { name, value, expires_at_ms } in flat.iter() {
                 table.set(&name.to_text(), &value.to_text(), expires_at_ms);
             }
-            *self = TimedHash::Table(table);
+            *self = ExpiringHash::Table(table);
         }
     }
 
@@ -174,8 +174,8 @@ impl TimedHash {
         let (longest, bytes) = (name.len().max(value.len()), name.len() + value.len());
         self.convert_if(|flat| !flat.prepare_for(bytes, longest, limits.hash_max_listpack_value_bytes));
         let is_new = match self {
-            TimedHash::FlatRecords(flat) => flat.set(name, value, at_ms),
-            TimedHash::Table(table) => table.set(name, value, at_ms),
+            ExpiringHash::FlatRecords(flat) => flat.set(name, value, at_ms),
+            ExpiringHash::Table(table) => table.set(name, value, at_ms),
         };
         self.convert_if(|flat| flat.needs_table(limits.hash_max_listpack_entries));
         is_new
@@ -184,22 +184,22 @@ impl TimedHash {
     /// Sets a field's expiry, and returns the previous one. Returns `None` if the field does not exist.
     pub(super) fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
         match self {
-            TimedHash::FlatRecords(flat) => flat.set_expiry(name, at_ms),
-            TimedHash::Table(table) => table.set_expiry(name, at_ms),
+            ExpiringHash::FlatRecords(flat) => flat.set_expiry(name, at_ms),
+            ExpiringHash::Table(table) => table.set_expiry(name, at_ms),
         }
     }
 
     pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         match self {
-            TimedHash::FlatRecords(flat) => flat.remove(name),
-            TimedHash::Table(table) => table.remove(name),
+            ExpiringHash::FlatRecords(flat) => flat.remove(name),
+            ExpiringHash::Table(table) => table.remove(name),
         }
     }
 
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         match self {
-            TimedHash::FlatRecords(flat) => flat.defragment(defragmenter),
-            TimedHash::Table(table) => defragmenter.boxed(table).defragment(defragmenter),
+            ExpiringHash::FlatRecords(flat) => flat.defragment(defragmenter),
+            ExpiringHash::Table(table) => defragmenter.boxed(table).defragment(defragmenter),
         }
     }
 }

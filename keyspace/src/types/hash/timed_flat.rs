@@ -18,7 +18,7 @@ use crate::types::listpack::Element;
 use crate::types::usable;
 
 #[derive(Clone, Default, Debug)]
-pub(super) struct TimedFlat {
+pub(super) struct ExpiringFlatHash {
     /// Only this type may add or remove records, because `expiries` has their indices.
     pub records: FlatRecords<2>,
     /// Sorted by record index.
@@ -37,7 +37,7 @@ struct Expiry {
 
 const PACKED_EXPIRY_BYTES: usize = 10;
 
-/// Splits the result of [`TimedFlat::pack`] into the records and the expiries.
+/// Splits the result of [`ExpiringFlatHash::pack`] into the records and the expiries.
 fn split_pack(bytes: &[u8]) -> (&[u8], impl Iterator<Item = Expiry>) {
     let (&count, rest) = bytes.split_last().expect("a packed hash");
     let (records, expiries) = rest.split_at(rest.len() - usize::from(count) * PACKED_EXPIRY_BYTES);
@@ -52,7 +52,7 @@ pub(crate) fn first_packed_ms(bytes: &[u8]) -> Option<i64> {
     split_pack(bytes).1.map(|expiry| expiry.at_ms).min()
 }
 
-impl TimedFlat {
+impl ExpiringFlatHash {
     /// Encodes the hash for inline storage in an entry. Returns `None` if it is too large.
     pub(super) fn pack(&self) -> Option<Vec<u8>> {
         let len = self.records.pack_bytes().len() + self.expiries.len() * PACKED_EXPIRY_BYTES + 1;
@@ -66,7 +66,7 @@ impl TimedFlat {
         Some(bytes)
     }
 
-    pub(super) fn from_pack(bytes: PackBytes) -> TimedFlat {
+    pub(super) fn from_pack(bytes: PackBytes) -> ExpiringFlatHash {
         let (record_bytes, expiries) = {
             let (records, expiries) = split_pack(&bytes);
             (records.len(), expiries.collect())
@@ -74,11 +74,11 @@ impl TimedFlat {
         let first_ms = first_packed_ms(&bytes).unwrap_or(i64::MAX);
         let mut records = bytes.into_vec();
         records.truncate(record_bytes);
-        TimedFlat { records: FlatRecords::from_valid(records.into()), expiries, first_ms }
+        ExpiringFlatHash { records: FlatRecords::from_valid(records.into()), expiries, first_ms }
     }
 
-    pub(super) fn of(records: FlatRecords<2>) -> TimedFlat {
-        TimedFlat { records, ..TimedFlat::default() }
+    pub(super) fn of(records: FlatRecords<2>) -> ExpiringFlatHash {
+        ExpiringFlatHash { records, ..ExpiringFlatHash::default() }
     }
 
     pub(super) fn take_records(&mut self) -> FlatRecords<2> {

@@ -17,7 +17,7 @@ use crate::types::listpack::Element;
 use crate::types::packed::PackedTable;
 
 #[derive(Clone, Default, Debug)]
-pub(super) struct TimedTable {
+pub(super) struct ExpiringHashTable {
     lasting: PackedTable<2>,
     expiring: PackedTable<3>,
     deadlines: Deadlines,
@@ -35,9 +35,9 @@ fn expiry_of([_, _, expiry]: [&[u8]; 3]) -> i64 {
     i64::from_ne_bytes(expiry.try_into().expect("8 bytes"))
 }
 
-impl TimedTable {
-    pub(super) fn of(lasting: PackedTable<2>) -> TimedTable {
-        TimedTable { lasting, ..TimedTable::default() }
+impl ExpiringHashTable {
+    pub(super) fn of(lasting: PackedTable<2>) -> ExpiringHashTable {
+        ExpiringHashTable { lasting, ..ExpiringHashTable::default() }
     }
 
     /// Removes and returns the fields without an expiry.
@@ -94,7 +94,7 @@ impl TimedTable {
 
 // ---- Changes ---------------------------------------------------------------------------------------------
 
-impl TimedTable {
+impl ExpiringHashTable {
     /// Sets a field's value and expiry. Returns `true` if the field is new.
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
         let old_ms = self.expiring.find(name).map(expiry_of);
@@ -143,7 +143,7 @@ impl TimedTable {
 
 // ---- By deadline -----------------------------------------------------------------------------------------
 
-impl TimedTable {
+impl ExpiringHashTable {
     pub(super) fn overdue_len(&self, now_ms: i64) -> usize {
         self.deadlines.count_before(now_ms)
     }

@@ -23,14 +23,14 @@ pub struct Node(Repr);
 #[derive(Clone, Debug)]
 enum Repr {
     Packed(PackedNode),
-    Blob(Arc<Blob>),
+    Blob(Arc<NodeBytes>),
 }
 
 const _: () = assert!(size_of::<Node>() == 16);
 
 /// A compressed listpack, or a *plain* node: a single large element, which can be compressed.
 #[derive(Default, Debug)]
-struct Blob {
+struct NodeBytes {
     bytes: Box<[u8]>,
     /// The number of elements in the listpack; `None` for a plain node.
     listpack_len: Option<NonZeroU32>,
@@ -38,7 +38,7 @@ struct Blob {
     original_bytes: Option<NonZeroU32>,
 }
 
-impl Blob {
+impl NodeBytes {
     fn original(&self) -> Cow<'_, [u8]> {
         let Some(len) = self.original_bytes else { return Cow::Borrowed(&self.bytes) };
         Cow::Owned(lzf::decompress(&self.bytes, len.get() as usize).expect("the node has compressed them"))
@@ -56,7 +56,7 @@ impl Node {
     }
 
     pub fn plain(element: impl Into<Box<[u8]>>) -> Self {
-        Node(Repr::Blob(Arc::new(Blob { bytes: element.into(), ..Blob::default() })))
+        Node(Repr::Blob(Arc::new(NodeBytes { bytes: element.into(), ..NodeBytes::default() })))
     }
 
     pub fn is_plain(&self) -> bool {
@@ -115,7 +115,7 @@ impl Node {
         {
             // Copy instead of shrinking the vector, which could keep an oversized allocation.
             self.0 =
-                Repr::Blob(Arc::new(Blob { bytes: bytes.as_slice().into(), listpack_len, original_bytes }));
+                Repr::Blob(Arc::new(NodeBytes { bytes: bytes.as_slice().into(), listpack_len, original_bytes }));
         }
     }
 
@@ -182,7 +182,7 @@ impl Node {
         size_of::<usize>()
             + match &self.0 {
                 Repr::Packed(packed) => size_of::<Chunk>() + packed.chunk.capacity(),
-                Repr::Blob(blob) => size_of::<Blob>() + counted(blob.bytes.len()),
+                Repr::Blob(blob) => size_of::<NodeBytes>() + counted(blob.bytes.len()),
             }
     }
 

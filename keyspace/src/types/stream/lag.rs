@@ -7,7 +7,7 @@
 //! **Invariant:** the lag is either unknown or equal to the number of entries that the group can still read. The one
 //! exception is a wrong ENTRIESREAD argument, which skews the lag until the group has read the last entry.
 
-use super::{Group, Inner, StreamId, StreamMetadata, StreamValue, forward};
+use super::{Group, StreamInner, StreamId, StreamMetadata, StreamValue, forward};
 
 impl StreamValue {
     /// Returns the position of an ID, if it is known without counting.
@@ -31,7 +31,7 @@ impl StreamValue {
     /// `entries-read`. To keep that counter correct on a replica, advancing to the very next entry counts as reading
     /// it.
     pub fn advance_group(&mut self, group: &[u8], id: StreamId) -> bool {
-        let Inner { nodes, groups, marks, .. } = &mut *self.inner;
+        let StreamInner { nodes, groups, marks, .. } = &mut *self.inner;
         let Some(group) = groups.get_mut(group).filter(|group| id > group.last_id) else { return false };
         let before = group.last_id;
         let next = forward(nodes, before).find(|entry| entry.id > before && !entry.is_deleted());

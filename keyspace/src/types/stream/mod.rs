@@ -47,11 +47,11 @@ const MAX_RESERVED_BYTES: usize = 4096;
 #[derive(Clone, Default, Debug)]
 pub struct StreamValue {
     /// Boxed, so that a stream is no larger than the other value types, which take three words.
-    inner: Box<Inner>,
+    inner: Box<StreamInner>,
 }
 
 #[derive(Clone, Default, Debug)]
-struct Inner {
+struct StreamInner {
     /// The nodes that hold the entries, shared copy-on-write with clones of the stream.
     nodes: NodeMap,
     /// The number of nodes that Redis' radix tree would have for this stream. Reported by XINFO STREAM.
@@ -160,7 +160,7 @@ impl fmt::Display for SetIdError {
 
 impl std::error::Error for SetIdError {}
 
-impl Inner {
+impl StreamInner {
     fn insert_node(&mut self, master: StreamId, node: Node) {
         self.radix_nodes += radix::nodes_for(&self.nodes, master);
         self.nodes.insert(master, Arc::new(node));
@@ -212,7 +212,7 @@ impl ValueType for StreamValue {
         let (count, bytes) = samples.fold((0, 0), |(count, bytes), node| (count + 1, bytes + node));
         let per_node = size_of::<(StreamId, Arc<Node>)>() * 4 / 3 + size_of::<usize>() + size_of::<Node>();
         let groups = self.inner.groups.iter();
-        size_of::<Inner>()
+        size_of::<StreamInner>()
             + self.idempotency().map_or(0, IdmpState::memory_bytes)
             + nodes.len() * per_node
             + bytes * nodes.len() / usize::max(count, 1)
@@ -237,7 +237,7 @@ impl ValueType for StreamValue {
 
     /// Defragments the nodes and consumer groups. Skips IDMP records, because they are short-lived.
     fn defragment(&mut self, defragmenter: &mut Defragmenter) {
-        let Inner { nodes, groups, .. } = defragmenter.boxed(&mut self.inner);
+        let StreamInner { nodes, groups, .. } = defragmenter.boxed(&mut self.inner);
         defragmenter.once(|defragmenter| nodes.defragment(defragmenter));
         defragmenter.part(|defragmenter, at| {
             let mut rest = nodes.range_mut(StreamId { ms: (at >> 64) as u64, seq: at as u64 }..);
@@ -338,7 +338,7 @@ impl StreamValue {
     }
 
     fn delete(&mut self, id: StreamId) -> bool {
-        let Inner { nodes, marks, .. } = &mut *self.inner;
+        let StreamInner { nodes, marks, .. } = &mut *self.inner;
         let Some((&master, node)) = nodes.range_mut(..=id).next_back() else { return false };
         if !Arc::make_mut(node).delete(master, id) {
             return false;
@@ -390,7 +390,7 @@ impl StreamValue {
     }
 
     fn trim_first_node(&mut self, to: TrimStrategy) -> u64 {
-        let Inner { nodes, marks, .. } = &mut *self.inner;
+        let StreamInner { nodes, marks, .. } = &mut *self.inner;
         let Some((&master, first)) = nodes.range_mut(..).next() else { return 0 };
         let mut excess = match to {
             TrimStrategy::MaxLen(max) => marks.len - max,

@@ -4,7 +4,7 @@
 //! therefore reports all entries that it has changed.
 
 use super::group::{ConsumerId, Group};
-use super::{Entry, EntryFinder, Inner, MAX_COUNT, PendingEntry, StreamId, StreamValue, forward};
+use super::{Entry, EntryFinder, StreamInner, MAX_COUNT, PendingEntry, StreamId, StreamValue, forward};
 
 /// XAUTOCLAIM checks at most this many pending entries for each entry that it may return.
 const ATTEMPTS_PER_ENTRY: usize = 10;
@@ -98,7 +98,7 @@ impl StreamValue {
     /// Takes a pending entry from its consumer, for XNACK. With `force`, the entry need not be pending if the stream
     /// contains it. Returns the new delivery count, or `None` if nothing was released.
     pub fn release(&mut self, group: &[u8], id: StreamId, how: NackMode, force: bool) -> Option<u64> {
-        let Inner { nodes, groups, .. } = &mut *self.inner;
+        let StreamInner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let before = group.pending(id).map(|pending| pending.delivery_count);
         let before = before.or_else(|| (force && EntryFinder::new(nodes).find(id).is_some()).then_some(0))?;
@@ -120,7 +120,7 @@ impl StreamValue {
         now_ms: i64,
         mut visit: impl FnMut(&Entry<'_>, &PendingEntry) -> bool,
     ) -> Option<Vec<StreamId>> {
-        let Inner { nodes, groups, .. } = &mut *self.inner;
+        let StreamInner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let consumer = group.id_of(consumer)?;
         let mut finder = EntryFinder::new(nodes);
@@ -163,7 +163,7 @@ impl StreamValue {
         now_ms: i64,
         mut visit: impl FnMut(&Entry<'_>) -> bool,
     ) -> Option<&Group> {
-        let Inner { nodes, groups, marks, .. } = &mut *self.inner;
+        let StreamInner { nodes, groups, marks, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let consumer = group.id_of(consumer)?;
         let Some(start) = group.last_id.next() else { return Some(group) };
@@ -200,7 +200,7 @@ impl StreamValue {
         now_ms: i64,
         mut visit: impl FnMut(StreamId, Option<&Entry<'_>>) -> bool,
     ) -> Option<usize> {
-        let Inner { nodes, groups, .. } = &mut *self.inner;
+        let StreamInner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let consumer = group.consumer(consumer)?;
         let most = if count == 0 { usize::MAX } else { count };
@@ -254,7 +254,7 @@ impl StreamValue {
             ..ClaimOptions::default()
         };
         let attempts = how.count.saturating_mul(ATTEMPTS_PER_ENTRY);
-        let Inner { nodes, groups, .. } = &mut *self.inner;
+        let StreamInner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let consumer = group.id_of(consumer)?;
         let mut present = EntryFinder::new(nodes);

@@ -75,7 +75,7 @@ impl Deref for StringBytes {
 }
 
 #[derive(Default)]
-pub(crate) struct Entry {
+pub(crate) struct InternedString {
     text: StringBytes,
     seeded_hash: u32,
     /// The hash that Lua tables use, or 0 if it has not been computed yet.
@@ -98,7 +98,7 @@ impl Bucket {
 }
 
 pub(crate) struct StringInterner {
-    pub arena: Arena<Entry>,
+    pub arena: Arena<InternedString>,
     /// The intern table. It uses linear probing, and is kept at most half full.
     index: Vec<Bucket>,
     count: usize,
@@ -204,7 +204,7 @@ impl StringInterner {
             self.resize_index(self.index.len() * 2)?;
         }
         let (string, entry) = self.arena.allocate(&self.meter)?;
-        *entry = Entry { text: text(), seeded_hash: hash, lua_hash: Cell::new(0) };
+        *entry = InternedString { text: text(), seeded_hash: hash, lua_hash: Cell::new(0) };
         place(&mut self.index, Bucket { hash, string });
         self.count += 1;
         Ok(Str(string))
@@ -233,7 +233,7 @@ impl StringInterner {
     }
 
     #[inline(never)]
-    fn compute_lua_hash(&self, entry: &Entry) -> u32 {
+    fn compute_lua_hash(&self, entry: &InternedString) -> u32 {
         let bytes = &*entry.text;
         let hash = if bytes.len() > LUA_HASH_MAX_BYTES {
             entry.seeded_hash

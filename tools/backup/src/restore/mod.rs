@@ -248,7 +248,7 @@ pub fn run(args: &RestoreArgs) -> Result<(), Error> {
         ..own.cloned().unwrap_or_default()
     };
     let evictions = memory::evictions(&target);
-    let mut run = RestoreRun { target, job, changes, approval, checkpoint };
+    let mut run = ApprovedRestore { target, job, changes, approval, checkpoint };
     let outcome = run.complete();
     memory::warn_of_evictions(&run.target, &evictions);
     outcome?;
@@ -287,7 +287,7 @@ fn abandon(args: &RestoreArgs) -> Result<(), Error> {
 }
 
 /// An approved restore.
-struct RestoreRun {
+struct ApprovedRestore {
     target: Target,
     job: RestoreJob,
     changes: RestoreChanges,
@@ -295,7 +295,7 @@ struct RestoreRun {
     checkpoint: Checkpoint,
 }
 
-impl RestoreRun {
+impl ApprovedRestore {
     fn complete(&mut self) -> Result<(), Error> {
         self.job.archive.tell_leases(Stage::Writing);
         for _ in 0..PASSES_MAX {
@@ -327,7 +327,7 @@ impl RestoreRun {
     }
 
     fn write(&mut self, is_continued: bool) -> Result<(), Error> {
-        let RestoreRun { target, job, changes, approval, checkpoint } = self;
+        let ApprovedRestore { target, job, changes, approval, checkpoint } = self;
         if is_continued {
             print_line!(
                 "Continuing an unfinished restore after {}.",
@@ -371,7 +371,7 @@ impl RestoreRun {
     /// Removes the checkpoint and waits for the masters to save. Returns false if a master restarted or was replaced in
     /// the meantime.
     fn end(&mut self) -> Result<bool, Error> {
-        let RestoreRun { target, job, checkpoint, .. } = self;
+        let ApprovedRestore { target, job, checkpoint, .. } = self;
         if let Err(error) = raised_limit::set_back(target, &checkpoint.limits) {
             print_error!("Warning: maxmemory may still be raised on {error}");
         }

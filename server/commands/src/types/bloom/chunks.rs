@@ -4,7 +4,7 @@ use super::{NOT_FOUND, READS};
 use crate::common::prelude::*;
 use crate::common::memory_check::MemoryCheck;
 use keyspace::object::TypedValue;
-use keyspace::types::bloom::{LoadChunkError, BloomValue, HEADER_CURSOR, Header};
+use keyspace::types::bloom::{LoadChunkError, BloomValue, HEADER_CURSOR, BloomHeader};
 
 const CHUNK_BYTES_MAX: usize = 16 << 20;
 const BAD_DATA: ReplyError = ReplyError::fixed("ERR received bad data");
@@ -40,7 +40,7 @@ fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return Err(ReplyError::of_state("ERR invalid chunk - Too big for current filter"));
         }
         None if cursor == HEADER_CURSOR => {
-            let header = Header::parse(chunk).ok_or(BAD_DATA)?;
+            let header = BloomHeader::parse(chunk).ok_or(BAD_DATA)?;
             MemoryCheck::of(cx).check(header.bytes())?;
             cx.keys.insert(key, NewValue::Object(header.allocate().into_object()), None);
         }
