@@ -45,12 +45,12 @@ mod machine;
 pub mod sim;
 
 pub use flags::NodeFlags;
-pub use for_clients::{ClientFacingInfo, ClientConnectionKind};
+pub use for_clients::{ClientConnectionKind, ClientFacingInfo};
 pub use id::{Address, Epoch, ID_LEN, MigrationId, NodeId, NodeIp, ShardId};
 pub use in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
 pub use machine::*;
 pub use nodes_conf::{ConfError, ConfProblem, NodeLineFormat, NodeRecord, NodesConf};
 pub use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, SlotSet, bitmap_has, bitmap_slots};
-pub use roster::{DropReason, ReplicaRoster, ReviewContext, RosterChange, ReplicaObservation};
+pub use roster::{DropReason, ReplicaObservation, ReplicaRoster, ReviewContext, RosterChange};
 pub use routing::{RouteNode, RoutingTable};
-pub use transfer::{TransferStage, Transfer};
+pub use transfer::{Transfer, TransferStage};

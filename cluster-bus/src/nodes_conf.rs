@@ -333,7 +333,8 @@ impl NodeRecord {
             return Err(bad());
         }
         let (first, last) = word.split_once('-').unwrap_or((word, word));
-        let (first, last) = (slot(first).ok_or_else(bad)?, slot(last).ok_or_else(bad)?);
+        let first = slot(first).ok_or_else(bad)?;
+        let last = slot(last).ok_or_else(bad)?;
         for n in first.get()..=last.get() {
             self.slots.insert(Slot::new(n).ok_or_else(bad)?);
         }

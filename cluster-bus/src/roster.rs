@@ -140,12 +140,17 @@ impl<Id> AwaitedReplica<Id> {
     }
 
     /// Updates how long the replica has been silent, disconnected or lagging.
-    fn measure(&mut self, peer: Option<&ReplicaObservation<Id>>, round: &ReviewContext, last: &ReviewContext) {
+    fn measure(
+        &mut self,
+        peer: Option<&ReplicaObservation<Id>>,
+        round: &ReviewContext,
+        last: &ReviewContext,
+    ) {
         let step_ms = (round.now_ms - last.now_ms).clamp(0, STEP_MAX_MS);
         let lasted = |ms: i64, lasts: bool, step_ms: i64| if lasts { ms + step_ms } else { 0 };
         self.silent_ms = lasted(self.silent_ms, !peer.is_some_and(|peer| peer.has_answered), step_ms);
-        let (acked, step_ms) =
-            (peer.and_then(|peer| peer.acked_offset), if round.is_busy { 0 } else { step_ms });
+        let acked = peer.and_then(|peer| peer.acked_offset);
+        let step_ms = if round.is_busy { 0 } else { step_ms };
         self.offline_ms = lasted(self.offline_ms, acked.is_none(), step_ms);
         let is_behind = acked.is_some_and(|acked| match self.state {
             MembershipState::Joining(Some(offset)) if acked < offset => true,
@@ -173,7 +178,8 @@ impl<Id> AwaitedReplica<Id> {
 impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     /// Creates a roster with `members` already listed. Each member must hold every acknowledged write.
     pub fn new(members: impl IntoIterator<Item = Id>) -> ReplicaRoster<Id> {
-        let awaited = members.into_iter().map(|id| AwaitedReplica::new(id, MembershipState::Listed)).collect();
+        let awaited =
+            members.into_iter().map(|id| AwaitedReplica::new(id, MembershipState::Listed)).collect();
         ReplicaRoster { awaited, still_complete: Vec::new(), last: None }
     }
 
@@ -184,7 +190,10 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
 
     /// Returns the replicas in the newest in-sync set.
     pub fn listed(&self) -> impl Iterator<Item = &Id> {
-        self.awaited.iter().filter(|replica| replica.state == MembershipState::Listed).map(|replica| &replica.id)
+        self.awaited
+            .iter()
+            .filter(|replica| replica.state == MembershipState::Listed)
+            .map(|replica| &replica.id)
     }
 
     /// Returns the replicas that could be elected.
@@ -210,9 +219,10 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
                 (replica.state, replica.is_electable) = (MembershipState::Joining(None), true)
             }
             Some(replica) => replica.is_electable = true,
-            None => self
-                .awaited
-                .push(AwaitedReplica { is_electable: true, ..AwaitedReplica::new(id, MembershipState::Joining(None)) }),
+            None => self.awaited.push(AwaitedReplica {
+                is_electable: true,
+                ..AwaitedReplica::new(id, MembershipState::Joining(None))
+            }),
         }
     }
 
@@ -221,7 +231,11 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     /// Requires: when `round` was sampled, client replies were already waiting for every replica in
     /// [`ReplicaRoster::awaited`]. This guarantees that a joining replica has every acknowledged write once it reaches
     /// `round.log_end`.
-    pub fn review(&mut self, round: ReviewContext, peers: &[ReplicaObservation<Id>]) -> Vec<(Id, RosterChange)> {
+    pub fn review(
+        &mut self,
+        round: ReviewContext,
+        peers: &[ReplicaObservation<Id>],
+    ) -> Vec<(Id, RosterChange)> {
         let is_first = self.last.is_none();
         let last = self
             .last
@@ -236,17 +250,21 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
             {
                 (Some(_), MembershipState::Dropped) => {}
                 (Some(reason), _) => {
-                    (replica.state, staying) = (MembershipState::Dropped, staying - 1);
+                    replica.state = MembershipState::Dropped;
+                    staying = staying - 1;
                     changes.push((replica.id.clone(), RosterChange::Dropped(reason)));
                 }
                 (None, MembershipState::Dropped) if std::mem::replace(&mut replica.has_returned, true) => {}
-                (None, MembershipState::Dropped) => (replica.state, staying) = (MembershipState::Joining(None), staying + 1),
+                (None, MembershipState::Dropped) => {
+                    (replica.state, staying) = (MembershipState::Joining(None), staying + 1)
+                }
                 (None, MembershipState::Joining(offset)) => {
                     let offset = offset.unwrap_or(round.log_end);
                     let has_all = |peer: &ReplicaObservation<Id>| peer.acked_offset >= Some(offset);
                     replica.state = MembershipState::Joining(Some(offset));
                     if peer.is_some_and(|peer| peer.is_eligible && peer.is_ready && has_all(peer)) {
-                        (replica.state, replica.is_electable) = (MembershipState::Listed, true);
+                        replica.state = MembershipState::Listed;
+                        replica.is_electable = true;
                         changes.push((replica.id.clone(), RosterChange::Listed));
                     }
                 }

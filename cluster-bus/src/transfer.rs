@@ -103,8 +103,8 @@ impl Transfer {
 
 impl fmt::Display for Transfer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (stage, kind) =
-            (TransferStage::ALL[self.stage as usize].1, if self.has_stock_peer { "stock" } else { "balas" });
+        let stage = TransferStage::ALL[self.stage as usize].1;
+        let kind = if self.has_stock_peer { "stock" } else { "balas" };
         write!(f, "{}:{stage}:{}:{kind}:{}", self.name, self.peer, self.slots.text(","))
     }
 }

@@ -2,7 +2,7 @@
 //! arrays.
 
 use crate::parse::MAX_STORED_DEPTH;
-use crate::value::{ShapeBuilder, Number, PackedType, Value};
+use crate::value::{Number, PackedType, ShapeBuilder, Value};
 use ciborium_ll::{Decoder, Header, simple};
 
 /// CBOR tags for little-endian typed arrays. The BF16 tag is specific to Redis.

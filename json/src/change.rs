@@ -1,7 +1,7 @@
 //! Modifies a document at the locations that a path matched.
 
 use crate::path::{Location, Target};
-use crate::value::{Array, FloatType, MAX_DEPTH, ShapeBuilder, Number, Value, View};
+use crate::value::{Array, FloatType, MAX_DEPTH, Number, ShapeBuilder, Value, View};
 use std::mem;
 use std::ops::Range;
 
@@ -85,7 +85,8 @@ impl Value {
     }
 
     fn update_within<R>(&mut self, edges: &[Value], change: impl FnOnce(&mut Value) -> R) -> Option<R> {
-        let (mut change, mut result) = (Some(change), None);
+        let mut change = Some(change);
+        let mut result = None;
         self.descend(edges, &mut |value| result = change.take().map(|change| change(value)));
         result
     }
@@ -170,7 +171,8 @@ impl Value {
         }
         // Add new members in batches. Removing a member moves the object's last member into the gap, so flush the batch
         // before each removal to get the same member order as adding them one by one.
-        let (mut names, mut values) = (ShapeBuilder::default(), Vec::new());
+        let mut names = ShapeBuilder::default();
+        let mut values = Vec::new();
         for (name, patch) in members.iter() {
             if patch.is_null() {
                 if self.view().as_object().is_some_and(|object| object.get(name).is_some()) {

@@ -24,7 +24,7 @@ pub use cbor::InvalidCbor;
 pub use change::CopyMode;
 pub use parse::ParseError;
 pub use path::{Budget, Location, Path, PathError, SetMode, Target, TargetError, TooComplex};
-pub use print::{Format, BoundedOutput, SelectedValues};
+pub use print::{BoundedOutput, Format, SelectedValues};
 pub use value::{
     ArithmeticError, Array, DefragPolicy, Elements, FloatType, MAX_DEPTH, Members, Number, Object, Operator,
     Value, View,

@@ -3,7 +3,7 @@
 //! Children of unfinished containers are collected on one stack, so each container is allocated once, at its final
 //! size.
 
-use crate::value::{FloatType, MAX_DEPTH, ShapeBuilder, Number, Value};
+use crate::value::{FloatType, MAX_DEPTH, Number, ShapeBuilder, Value};
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 
@@ -176,7 +176,8 @@ impl<'de> Visitor<'de> for &mut Builder {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
-        let (first, first_name) = (self.open()?, self.names.0.len());
+        let first = self.open()?;
+        let first_name = self.names.0.len();
         self.names.0.reserve(256);
         while members.next_key_seed(MemberNameSeed(&mut self.names))?.is_some() {
             members.next_value_seed(&mut *self)?;

@@ -64,7 +64,12 @@ impl Format<'_> {
         }
     }
 
-    fn write_selection(&self, level: usize, selection: &SelectedValues<'_>, out: &mut impl BoundedOutput) -> Option<()> {
+    fn write_selection(
+        &self,
+        level: usize,
+        selection: &SelectedValues<'_>,
+        out: &mut impl BoundedOutput,
+    ) -> Option<()> {
         match selection {
             SelectedValues::One(value) => self.write_at(level, *value, out),
             SelectedValues::Array(all) => {

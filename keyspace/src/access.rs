@@ -46,7 +46,8 @@ pub fn lru(now_ms: i64) -> u32 {
 
 /// Returns the access bits of a key that was last used `idle_s` seconds ago.
 pub fn lru_idle_for(idle_s: u32, now_ms: i64) -> u32 {
-    let (now, idle) = (lru(now_ms), idle_s.min(IDLE_MAX_S));
+    let now = lru(now_ms);
+    let idle = idle_s.min(IDLE_MAX_S);
     if now >= idle { now - idle } else { now + (LRU_MAX - idle) }
 }
 
@@ -115,7 +116,8 @@ pub fn lfu_touch(access: u32, now_ms: i64, config: LfuConfig, rng: &mut fastrand
 
 #[inline]
 fn lfu_idle_minutes(access: u32, now_ms: i64) -> u32 {
-    let (since, now) = (access >> 8 & MINUTES_MAX, minutes(now_ms));
+    let since = access >> 8 & MINUTES_MAX;
+    let now = minutes(now_ms);
     let idle = if now >= since { now - since } else { MINUTES_MAX - since + now };
     if idle > MINUTES_MAX - AHEAD_MINUTES { 0 } else { idle }
 }

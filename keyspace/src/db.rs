@@ -106,11 +106,16 @@ impl Keyspace {
     /// and keeps the first keys from filling a tight `maxmemory` with overhead that eviction cannot free. Other
     /// databases allocate partitions on first use.
     pub fn with_partitions(databases: usize, partitions: PartitionLayout) -> Keyspace {
-        let (snapshots, hidden) = (Arc::new(SnapshotState::default()), Arc::new(HiddenSlots::default()));
+        let snapshots = Arc::new(SnapshotState::default());
+        let hidden = Arc::new(HiddenSlots::default());
         let db = |index| Db {
             index,
             partitions,
-            cells: if index == 0 { PartitionCells::allocated(partitions.count()) } else { PartitionCells::default() },
+            cells: if index == 0 {
+                PartitionCells::allocated(partitions.count())
+            } else {
+                PartitionCells::default()
+            },
             db_counts: OnceLock::new(),
             hidden: hidden.clone(),
             snapshots: snapshots.clone(),
@@ -405,7 +410,8 @@ impl Db {
     ) {
         const TOGETHER: usize = 16;
         for some in items.chunks(TOGETHER) {
-            let (mut addresses, mut len) = ([Address::default(); TOGETHER], 0);
+            let mut addresses = [Address::default(); TOGETHER];
+            let mut len = 0;
             for (slot, item) in some {
                 if let Some(address) = self.used_cell(*slot).and_then(|cell| find(&*cell.try_lock()?, item)) {
                     addresses[len] = address;
@@ -503,7 +509,8 @@ impl Db {
         let Some(mut slot) = left.next() else { return 0 };
         let mut position = if slot == first { reversed(cursor >> bits, POSITION_BITS) } else { 0 };
         // Also limit the number of buckets visited, so that a long run of empty buckets cannot make one call slow.
-        let (mut seen, mut buckets_left) = (0, count.saturating_mul(10));
+        let mut seen = 0;
+        let mut buckets_left = count.saturating_mul(10);
         while seen < count && buckets_left > 0 {
             let guard = self.lock(slot);
             let enough = count.min(seen + KEYS_PER_LOCK);
@@ -609,7 +616,8 @@ impl SlotGuard<'_> {
         if expires != self.expires {
             db_counts.expires.set(self.slot, expires);
         }
-        (self.keys, self.expires) = (keys, expires);
+        self.keys = keys;
+        self.expires = expires;
     }
 
     /// Publishes the data that the expire cycles need: the slot's number of keys with expiring fields, its earliest
@@ -617,7 +625,8 @@ impl SlotGuard<'_> {
     #[inline(never)]
     fn publish_indexes(&mut self) {
         let db_counts = self.db.db_counts();
-        let (timed, streams) = (self.data.timed(), usize::from(self.data.has_extended_streams()));
+        let timed = self.data.timed();
+        let streams = usize::from(self.data.has_extended_streams());
         let was_timed = db_counts.timed.count(self.slot);
         if timed > 0 || was_timed > 0 {
             db_counts.first_field_expiries.set(self.slot, self.data.first_field_expiry_ms());

@@ -114,7 +114,8 @@ impl SlotCursor {
                     data.entry_to_move(&key).and_then(|entry| move_value(entry, from, defragmenter));
                 self.unfinished.extend(stopped_at.map(|from| PartlyMovedValue { key, from }));
             } else {
-                let (left, unfinished) = (self.buckets_left.unwrap_or(usize::MAX), &mut self.unfinished);
+                let left = self.buckets_left.unwrap_or(usize::MAX);
+                let unfinished = &mut self.unfinished;
                 let visit = |entry: &mut Entry, defragmenter: &mut Defragmenter| {
                     unfinished.extend(move_key(entry, defragmenter))
                 };

@@ -84,7 +84,8 @@ impl Defragmenter {
 
     /// Runs `visit` to defragment a value, resuming at `from`. Returns where to resume if the budget ran out.
     pub fn value(&mut self, from: ResumePoint, visit: impl FnOnce(&mut Defragmenter)) -> Option<ResumePoint> {
-        (self.from, self.next_part) = (from, 0);
+        self.from = from;
+        self.next_part = 0;
         visit(self);
         self.stopped_at.take()
     }
@@ -190,7 +191,11 @@ impl Defragmenter {
 
     /// Returns whether a B-tree should be rebuilt: it is small enough, and `has_sparse` finds one of its blocks in a
     /// sparse page.
-    pub fn must_move_tree(&mut self, len: usize, has_sparse: impl FnOnce(SparsePagePredicate) -> bool) -> bool {
+    pub fn must_move_tree(
+        &mut self,
+        len: usize,
+        has_sparse: impl FnOnce(SparsePagePredicate) -> bool,
+    ) -> bool {
         if !(1..=MAX_TREE_LEN).contains(&len) {
             return false;
         }

@@ -166,7 +166,8 @@ impl Compressed<'_> {
 
     /// Appends the plain bytes to `out`.
     pub(crate) fn write_to(self, out: &mut Vec<u8>) {
-        let (start, content) = (out.len(), self.place().content.load());
+        let start = out.len();
+        let content = self.place().content.load();
         out.resize(start + self.plain_len(), 0);
         let dictionary = content.as_deref().map_or(&[][..], Vec::as_slice);
         let decoded =

@@ -330,12 +330,14 @@ impl Evictor {
         let now_ms = self.now_ms;
         let read_keys =
             self.sample_keys.max(SPREAD_KEYS * FULL_SAMPLES / populations.len().max(FULL_SAMPLES));
-        let (mut found, mut victims) = (Vec::with_capacity(POOL + read_keys * 3 / 2), 0);
+        let mut found = Vec::with_capacity(POOL + read_keys * 3 / 2);
+        let mut victims = 0;
         for &population in populations {
             if found.len() > 2 * POOL {
                 keep_best(&mut found);
             }
-            let (db, start) = (population.db.index(), found.len());
+            let db = population.db.index();
+            let start = found.len();
             // Databases of different sizes get samples of the same size, so breaking ties uniformly would drain small
             // databases first. Scale each tiebreaker by the fraction of keys sampled, so that a large database wins
             // proportionally more ties.

@@ -152,7 +152,10 @@ fn each_policy_waits_for_the_only_slot_and_finds_its_only_expiring_key() {
         let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
         let (config, held) =
             (EvictionConfig { policy, ..EvictionConfig::default() }, std::cell::Cell::new(Some(lock())));
-        assert_eq!(evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| true).err(), Some(NoVictimReason::GaveUp));
+        assert_eq!(
+            evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| true).err(),
+            Some(NoVictimReason::GaveUp)
+        );
         let victim = evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| held.take().is_none()).unwrap();
         assert!(!policy.is_volatile() || number(&victim) == 21);
     }

@@ -212,7 +212,8 @@ impl IdmpExpireCycle {
             return false;
         };
         let Some((key, stream)) = guard.next_extended_stream(self.key.as_deref()) else {
-            (self.slot, self.key) = (self.slot + 1, None);
+            self.slot = self.slot + 1;
+            self.key = None;
             return true;
         };
         if !stream.and_then(StreamValue::idempotency).is_some_and(|records| records.is_due(now_ms)) {
@@ -231,16 +232,20 @@ impl IdmpExpireCycle {
             let db = keyspace.db(self.db)?;
             let Some(slot) = db.extended_stream_counts().and_then(|key_counts| key_counts.next(self.slot))
             else {
-                (self.db, self.slot, self.key) = (self.db + 1, 0, None);
+                self.db = self.db + 1;
+                self.slot = 0;
+                self.key = None;
                 continue;
             };
             if slot.index() != self.slot {
-                (self.slot, self.key) = (slot.index(), None);
+                self.slot = slot.index();
+                self.key = None;
             }
             if let Some(guard) = db.try_lock_for(slot, TIMEOUT) {
                 return Some(guard);
             }
-            (self.slot, self.key) = (self.slot + 1, None);
+            self.slot = self.slot + 1;
+            self.key = None;
         }
     }
 }

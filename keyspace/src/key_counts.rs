@@ -53,7 +53,10 @@ impl KeyCounts {
     pub(crate) fn set(&self, slot: Slot, count: u32) {
         let counts = self.counts.get_or_init(|| {
             let each: Box<[_]> = (0..self.partitions.count()).map(|_| AtomicU32::new(0)).collect();
-            Box::new(PartitionCounters { groups: each.chunks(GROUP).map(|_| AtomicU64::new(0)).collect(), each })
+            Box::new(PartitionCounters {
+                groups: each.chunks(GROUP).map(|_| AtomicU64::new(0)).collect(),
+                each,
+            })
         });
         let index = self.partitions.index(slot);
         let before = counts.each[index].load(Relaxed);
@@ -63,7 +66,8 @@ impl KeyCounts {
 
     /// Returns the first non-empty partition that starts at or after slot `from`.
     pub fn next(&self, from: usize) -> Option<Slot> {
-        let (PartitionCounters { each, groups }, from) = (&**self.counts.get()?, self.partitions.index_from(from));
+        let (PartitionCounters { each, groups }, from) =
+            (&**self.counts.get()?, self.partitions.index_from(from));
         if each.get(from)?.load(Relaxed) > 0 {
             return self.partitions.slot_at(from);
         }

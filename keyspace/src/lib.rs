@@ -42,8 +42,8 @@ pub mod compression;
 pub mod evict;
 pub mod expire;
 
-pub use db::slot::{EntryMut, OldValue, SlotData, ExpiringFieldsMut};
-pub use db::snapshot::{KeyChangeKind, FlushedSlot, SlotSaver, SnapshotId};
+pub use db::slot::{EntryMut, ExpiringFieldsMut, OldValue, SlotData};
+pub use db::snapshot::{FlushedSlot, KeyChangeKind, SlotSaver, SnapshotId};
 pub use db::{Db, Keyspace, SlotGuard};
 pub use entry::{Entry, NewValue, Ref, RefMut, StringEncoding, ValueRef};
 pub use object::{Object, SharedObject, Type, ValueType};

@@ -548,7 +548,8 @@ impl<T: Item> TableInner<T> {
         if self.len == 0 {
             return None;
         }
-        let (mark, index) = (fingerprint(hash), self.index_of(hash));
+        let mark = fingerprint(hash);
+        let index = self.index_of(hash);
         let mut chain = self.bucket(index).chain().enumerate();
         chain.find_map(|(depth, bucket)| {
             Some(ItemLocation { index, depth, place: bucket.place_of(mark, key)? })

@@ -71,7 +71,8 @@ impl RecordKind {
     }
 
     fn read<'n>(word: &[u8], name: &'n [u8]) -> Option<(RecordKind, &'n [u8])> {
-        let kinds = [RecordKind::Synonyms, RecordKind::Dictionary, RecordKind::Alias, RecordKind::Index].into_iter();
+        let kinds =
+            [RecordKind::Synonyms, RecordKind::Dictionary, RecordKind::Alias, RecordKind::Index].into_iter();
         kinds
             .filter(|kind| kind.marks().0 == word)
             .find_map(|kind| Some((kind, name.strip_prefix(kind.marks().1)?)))

@@ -18,7 +18,7 @@
 //! [`OriginHints`] help to tell them apart.
 
 use crate::aof::{AofReader, Record};
-use crate::rdb::{Dialect, Event, ServerFamily, Reader};
+use crate::rdb::{Dialect, Event, Reader, ServerFamily};
 use protocol::json_rules::{JsonSemantics, JsonWriteOrigin};
 use std::io::Read;
 
@@ -78,7 +78,8 @@ impl BaseOrigin {
         };
         let is_named =
             |dialect: Dialect| field(dialect.producer().0) == Some(dialect.producer().1.as_bytes());
-        let (producer, has_sign) = (reader.producer(), field(SIGN).is_some());
+        let producer = reader.producer();
+        let has_sign = field(SIGN).is_some();
         let is_valkey = producer.fork() == Some(ServerFamily::Valkey);
         // `aof-base 0` means that this base is a master's snapshot, which a Valkey replica reused after a full sync.
         // Its AUX fields describe the master, not the server that appended the tail, so they are no evidence that Redis
@@ -146,8 +147,7 @@ pub enum ReplayMode {
 
 impl ReplayMode {
     pub fn writer(self) -> JsonWriteOrigin {
-        let (ReplayMode::Certain(writer) | ReplayMode::Strict(writer) | ReplayMode::Lenient(writer)) =
-            self;
+        let (ReplayMode::Certain(writer) | ReplayMode::Strict(writer) | ReplayMode::Lenient(writer)) = self;
         writer
     }
 

@@ -6,9 +6,9 @@ use keyspace::{Entry, ValueRef};
 use protocol::reply::command_len;
 
 use crate::aof::commands::command;
-use crate::streaming_buffer::StreamingBuffer;
 use crate::rdb::{Dialect, FeatureSummary, ServerFamily, depends_on_reader, dump_as};
 use crate::rebuild;
+use crate::streaming_buffer::StreamingBuffer;
 
 /// The maximum number of string bytes per command. Longer strings are split across several SETRANGE commands.
 const STRING_PIECE_BYTES: usize = 256 * 1024;

@@ -8,10 +8,10 @@ use keyspace::{Entry, Object, ValueRef, with_value};
 use protocol::request::{Limits, ParseStep, RequestParser};
 
 use crate::aof::commands::command;
-use crate::streaming_buffer::StreamingBuffer;
 use crate::rdb::types::stream::rebuild::StreamRebuilder;
 use crate::rdb::types::{Codec, string};
 use crate::rdb::{RawKey, RdbError, Value, ValueBody};
+use crate::streaming_buffer::StreamingBuffer;
 
 /// Appends the commands that create an entry.
 pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
@@ -27,7 +27,8 @@ pub fn raw_parts<R: Read, E: From<RdbError>>(
     at_ms: i64,
     mut send: impl FnMut(&[u8], usize) -> Result<(), E>,
 ) -> Result<usize, E> {
-    let (mut items, mut tail) = (raw.range.clone(), (0, None));
+    let mut items = raw.range.clone();
+    let mut tail = (0, None);
     if let ValueBody::Stream { tail_at } = raw.body {
         let mut bytes = Vec::new();
         open(tail_at..items.end)
@@ -64,9 +65,11 @@ pub fn raw_parts<R: Read, E: From<RdbError>>(
 
 fn count_commands(mut bytes: &[u8]) -> usize {
     let limits = Limits { bulk_max: bytes.len() as i64, unauthenticated: false };
-    let (mut progress, mut count) = (RequestParser::default(), 0);
+    let mut progress = RequestParser::default();
+    let mut count = 0;
     while let Ok(ParseStep::Command { consumed }) = progress.advance(bytes, &limits) {
-        (bytes, count) = (&bytes[consumed..], count + 1);
+        bytes = &bytes[consumed..];
+        count = count + 1;
         progress.reset();
     }
     count

@@ -2,8 +2,8 @@
 
 mod support;
 
-use balas_persistence::streaming_buffer::StreamingBuffer;
 use balas_persistence::rdb::*;
+use balas_persistence::streaming_buffer::StreamingBuffer;
 use keyspace::access::LfuConfig;
 use keyspace::object::TypedValue;
 use keyspace::table::Item;

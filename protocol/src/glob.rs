@@ -23,7 +23,8 @@ pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
         if text.first() != Some(byte) {
             return false;
         }
-        (pattern, text) = (rest, &text[1..]);
+        pattern = rest;
+        text = &text[1..];
     }
     matches_with(pattern, text, false)
 }
@@ -64,7 +65,8 @@ fn matches_with(pattern: &[u8], text: &[u8], any_case: bool) -> bool {
                     if !any_case && !matches!(next, b'?' | b'[' | b'\\') {
                         *star_end += text[*star_end..].iter().take_while(|&&byte| byte != next).count();
                     }
-                    (p, t) = (*after_star, *star_end);
+                    p = *after_star;
+                    t = *star_end;
                 }
                 None => return false,
             },

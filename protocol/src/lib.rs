@@ -37,7 +37,6 @@ pub mod request;
 mod value;
 mod decode;
 
-pub use unsupported_types::UnsupportedType;
 pub use args::{ArgVec, Args, Argv};
 pub use decode::{Decoder, InvalidReply, Limits, ReplySkipper, SkippedReply};
 pub use error::{ErrorKind, ReplyError};
@@ -45,4 +44,5 @@ pub use module::{Module, ModuleSet};
 pub use reply::{Reply, Resp};
 pub use seed::Seed;
 pub use slot::{SLOT_COUNT, Slot, slot_of};
+pub use unsupported_types::UnsupportedType;
 pub use value::Value;

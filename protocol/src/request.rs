@@ -4,7 +4,7 @@
 //! Arguments stay in the query buffer: the parser returns their ranges, relative to the first byte of the command. The
 //! caller removes the command from the buffer after running it.
 
-use crate::args::{ArgVec, ArgRange};
+use crate::args::{ArgRange, ArgVec};
 use crate::error::ReplyError;
 use crate::number::parse_i64;
 

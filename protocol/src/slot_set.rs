@@ -149,7 +149,8 @@ impl SlotSet {
 
     /// Returns the set as ranges of consecutive slots.
     pub fn ranges(&self) -> Vec<RangeInclusive<u16>> {
-        let (mut ranges, mut first) = (Vec::new(), None);
+        let mut ranges = Vec::new();
+        let mut first = None;
         let Some(bits) = &self.bits else { return ranges };
         for (at, word) in words(bits).enumerate() {
             // Find the range boundaries: `edges` has a bit set for each slot whose membership differs from the previous
@@ -184,7 +185,8 @@ impl SlotSet {
 
     /// Creates a set from inclusive ranges. Returns `None` unless they are all valid, ascending and non-overlapping.
     pub fn of_ranges(ranges: impl Iterator<Item = Option<(u16, u16)>>) -> Option<SlotSet> {
-        let (mut set, mut from) = (SlotSet::default(), 0);
+        let mut set = SlotSet::default();
+        let mut from = 0;
         for range in ranges {
             let (first, last) = range.filter(|&(first, last)| from <= first && first <= last)?;
             from = Slot::new(last)?.get() + 1;

@@ -247,7 +247,8 @@ impl HighlightOptions {
         best.truncate(self.fragments);
         best.sort_by_key(|marks| marks[0].position);
         let with_context = |(at, &marks): (usize, &&'m [WordMatch])| {
-            let (first, last) = (&marks[0], &marks[marks.len() - 1]);
+            let first = &marks[0];
+            let last = &marks[marks.len() - 1];
             let others = last.position + 1 - first.position - marks.len();
             let reach = self.context_words.saturating_sub(others) / 2 * WORD_BYTES;
             let floor = best[..at].last().and_then(|marks| marks.last()).map_or(0, |mark| mark.bytes.end);

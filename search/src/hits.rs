@@ -50,7 +50,8 @@ impl Hit {
 
     /// Copies the sort value and distances from `later`, a hit for a newer version of the key.
     pub fn update(&mut self, later: Hit) {
-        (self.sort_value, self.distances) = (later.sort_value, later.distances);
+        self.sort_value = later.sort_value;
+        self.distances = later.distances;
     }
 
     pub(crate) fn distance(&self, similarity: usize) -> Option<f64> {

@@ -40,7 +40,7 @@ mod index;
 mod aggregate;
 mod vocabulary;
 
-pub use aggregate::{Aggregation, CursorOptions, HybridSearch, RoundPlan, RowQueue, ResultTable};
+pub use aggregate::{Aggregation, CursorOptions, HybridSearch, ResultTable, RoundPlan, RowQueue};
 pub use arguments::Args;
 pub use definition::{Definition, KeyType};
 pub use document::{Document, SourceValue};

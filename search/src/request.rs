@@ -2,7 +2,7 @@
 
 use crate::arguments::{Args, Cursor};
 use crate::deadline::Deadline;
-use crate::definition::{Definition, KeyType, FieldPath};
+use crate::definition::{Definition, FieldPath, KeyType};
 use crate::document::SourceValue;
 use crate::error::Error;
 use crate::highlight::{HighlightOptions, QueryTerms};

@@ -150,7 +150,10 @@ pub fn info(definition: &Definition, stats: &Stats, percent_indexed: f64, out: &
         stats.last_failure.as_ref().map_or((&b"N/A"[..], &b"N/A"[..]), |(reason, key)| (reason, key));
     let mut pairs = vec![
         ("index_name", InfoValue::Text(definition.name())),
-        ("index_options", InfoValue::List(definition.options.iter().map(|option| InfoValue::word(option)).collect())),
+        (
+            "index_options",
+            InfoValue::List(definition.options.iter().map(|option| InfoValue::word(option)).collect()),
+        ),
         ("index_definition", describe_keys(definition)),
         ("attributes", InfoValue::List(definition.fields.iter().map(describe_field).collect())),
         ("num_docs", InfoValue::Count(stats.documents)),
@@ -201,7 +204,10 @@ fn describe_keys(definition: &Definition) -> InfoValue<'_> {
     let language = definition.language;
     let input = |place: Option<usize>| Some(InfoValue::Text(&rules.inputs[place?].name));
     let pairs = [
-        ("key_type", Some(InfoValue::word(if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" }))),
+        (
+            "key_type",
+            Some(InfoValue::word(if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" })),
+        ),
         ("prefixes", Some(prefixes)),
         ("filter", rules.filter.as_deref().map(InfoValue::Text)),
         ("default_language", (language != Language::default()).then(|| InfoValue::word(language.name()))),
@@ -238,7 +244,9 @@ fn describe_field(field: &Field) -> InfoValue<'_> {
                     vamana.reduced_dimensions.map(|count| ("reduced_dim", InfoValue::Count(count as u64))),
                 );
                 pairs.extend(
-                    vamana.training_threshold.map(|count| ("training_threshold", InfoValue::Count(count as u64))),
+                    vamana
+                        .training_threshold
+                        .map(|count| ("training_threshold", InfoValue::Count(count as u64))),
                 );
             } else if let Some(hnsw) = hnsw {
                 pairs.push(("M", InfoValue::Count(hnsw.m as u64)));

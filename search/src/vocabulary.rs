@@ -161,7 +161,8 @@ impl SpellCheckRequest {
         }
         for (number, (word, fields, corrections)) in (0..).zip(&self.words) {
             let exact = Pattern::Exact(word.clone());
-            for (fields, pattern, most) in [(TextFieldMask::MAX, &exact, 1), (*fields, corrections, u64::MAX)] {
+            for (fields, pattern, most) in [(TextFieldMask::MAX, &exact, 1), (*fields, corrections, u64::MAX)]
+            {
                 if !counts.terms.contains_key(&(number, word.clone())) {
                     let add = &mut |term: &[u8], documents| counts.add((number, term.to_vec()), documents);
                     index.for_each_term(

@@ -102,7 +102,12 @@ impl Machine {
         self.discovery.probes.retain(|probe| probe.address != address);
         if self.discovery.probes.len() < PROBES_MAX {
             let link = self.links.open_outgoing(None, ip, cx.now_ms);
-            self.discovery.probes.push(AddressProbe { address, link, started_ms: cx.now_ms, answered_by: None });
+            self.discovery.probes.push(AddressProbe {
+                address,
+                link,
+                started_ms: cx.now_ms,
+                answered_by: None,
+            });
             cx.out.push(Action::Connect { link, ip, bus_port });
         }
     }

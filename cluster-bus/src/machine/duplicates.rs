@@ -87,8 +87,8 @@ impl Machine {
 
     fn reject_copy(&mut self, cx: &mut Cx<'_>, link: LinkId, idx: NodeIdx, challenge: usize) {
         if !std::mem::replace(&mut self.challenges[challenge].is_logged, true) {
-            let (label, ip) =
-                (self.label(idx), self.links.get(link).map(|link| link.peer_ip).unwrap_or_default());
+            let label = self.label(idx);
+            let ip = self.links.get(link).map(|link| link.peer_ip).unwrap_or_default();
             log(
                 cx,
                 LogLevel::Warning,

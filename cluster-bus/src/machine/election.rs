@@ -342,7 +342,11 @@ impl Machine {
         }
         let timeout_ms = self.config.node_timeout_ms;
         let age_ms = match (self.replication.master_link, self.replication.provenance) {
-            (MasterLinkState::Up { last_interaction_ms: at_ms } | MasterLinkState::Down { since_ms: at_ms }, _)
+            (
+                MasterLinkState::Up { last_interaction_ms: at_ms }
+                | MasterLinkState::Down { since_ms: at_ms },
+                _,
+            )
             | (MasterLinkState::Never, DatasetOrigin::Replica { until_ms: at_ms }) => now_ms - at_ms,
             // This node is a former master that never synced with its successor, so it lacks all writes that the
             // successor accepted. It is still eligible if the successor failed within 1.5 node timeouts of this node's

@@ -32,8 +32,8 @@ impl Machine {
     /// epoch from the greatest epoch that it knows, so it could win with a smaller epoch than that of the master it
     /// replaces.
     pub(super) fn members_behind(&self) -> impl Iterator<Item = NodeIdx> {
-        let (awaited, epoch) =
-            (self.commit_rule().into_iter().flat_map(|rule| &rule.awaited), self.max_epoch());
+        let awaited = self.commit_rule().into_iter().flat_map(|rule| &rule.awaited);
+        let epoch = self.max_epoch();
         awaited.filter_map(|id| self.nodes.find(id)).filter(move |idx| self.nodes[*idx].heard_epoch < epoch)
     }
 

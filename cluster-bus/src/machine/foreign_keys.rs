@@ -8,7 +8,7 @@
 
 use super::node::NodeIdx;
 use super::{Cx, Machine, notice};
-use crate::wire::{MigrationDirection, Extension, HeartbeatKind};
+use crate::wire::{Extension, HeartbeatKind, MigrationDirection};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use std::collections::BTreeSet;

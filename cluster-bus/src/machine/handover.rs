@@ -81,7 +81,8 @@ impl Handover {
 
     /// Clears the state that relates to this node's former master.
     pub(super) fn forget_master(&mut self) {
-        (self.request, self.loss_noticed_ms) = (None, None);
+        self.request = None;
+        self.loss_noticed_ms = None;
     }
 }
 
@@ -173,8 +174,8 @@ impl Machine {
     fn is_rescue_due(&mut self, cx: &mut Cx<'_>, master: NodeIdx) -> bool {
         // A replica that kept running has at least as much data as a restarted one, so only a restarted replica waits
         // for others to load.
-        let awaits_rival =
-            self.replication.master_link == MasterLinkState::Never && self.rivals(master).any(Node::is_loading);
+        let awaits_rival = self.replication.master_link == MasterLinkState::Never
+            && self.rivals(master).any(Node::is_loading);
         if !self.replication.master_lost_data || self.manual.is_active() || awaits_rival {
             self.handover.loss_noticed_ms = None;
             return false;

@@ -61,8 +61,10 @@ impl Machine {
         if !is_new && self.nodes[idx].idle_link != Some(link) {
             return;
         }
-        (entry.node, entry.answered_ms) = (Some(idx), Some(cx.steady_ms));
-        (entry.peer_run, entry.peer_endpoints) = (Some(fields.run_id), fields.endpoints);
+        entry.node = Some(idx);
+        entry.answered_ms = Some(cx.steady_ms);
+        entry.peer_run = Some(fields.run_id);
+        entry.peer_endpoints = fields.endpoints;
         if is_new {
             if let Some(old) = self.nodes[idx].idle_link {
                 self.close_link(cx, old);

@@ -158,7 +158,9 @@ impl Machine {
     pub(super) fn forget_leases(&mut self) {
         for idx in self.nodes.indices() {
             let lease = &mut self.nodes[idx].lease;
-            (lease.supported_until_ms, lease.request_due_ms, lease.unanswered_ms) = (None, None, None);
+            lease.supported_until_ms = None;
+            lease.request_due_ms = None;
+            lease.unanswered_ms = None;
         }
     }
 
@@ -168,8 +170,8 @@ impl Machine {
         let end_ms = cx.steady_ms + usable_ms(self.config.promise_ms());
         for idx in self.nodes.indices() {
             let lease = &mut self.nodes[idx].lease;
-            (lease.supported_until_ms, lease.request_due_ms) =
-                (lease.supported_until_ms.min(Some(end_ms)), None);
+            lease.supported_until_ms = lease.supported_until_ms.min(Some(end_ms));
+            lease.request_due_ms = None;
         }
         self.todo.lease = true;
     }
@@ -215,7 +217,8 @@ impl Machine {
                 self.send_heartbeat(cx, link, HeartbeatKind::Pong);
             }
             let lease = &mut self.nodes[idx].lease;
-            (lease.request_due_ms, lease.unanswered_ms) = (Some(due_ms), Some(unanswered_ms));
+            lease.request_due_ms = Some(due_ms);
+            lease.unanswered_ms = Some(unanswered_ms);
             self.send_short(cx, link, ShortMessage::LeaseRequest { sent_ms: cx.steady_ms, limit_ms });
         }
     }

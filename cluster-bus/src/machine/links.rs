@@ -228,9 +228,11 @@ impl Machine {
     /// answered yet, otherwise PING.
     pub(super) fn link_up(&mut self, cx: &mut Cx<'_>, link: LinkId, endpoints: EndpointsDigest) {
         let Some(entry) = self.links.get_mut(link) else { return };
-        (entry.up, entry.endpoints) = (true, Some(endpoints));
+        entry.up = true;
+        entry.endpoints = Some(endpoints);
         let Some(idx) = entry.node else { return self.send_heartbeat(cx, link, HeartbeatKind::Ping) };
-        let kind = if self.nodes[idx].has(NodeFlags::MEET) { HeartbeatKind::Meet } else { HeartbeatKind::Ping };
+        let kind =
+            if self.nodes[idx].has(NodeFlags::MEET) { HeartbeatKind::Meet } else { HeartbeatKind::Ping };
         self.ping_again(cx, link, idx, kind);
     }
 

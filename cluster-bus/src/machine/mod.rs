@@ -75,7 +75,7 @@ pub use in_sync::{CommitRule, InSyncStatus, InSyncView};
 pub use manual::FailoverMode;
 pub use open_slots::{ReplicaSoftware, SlotChange};
 pub use protocol::Seed;
-pub use stats::{FailoverTiming, FailoverStats, Stats, ClusterSummary};
+pub use stats::{ClusterSummary, FailoverStats, FailoverTiming, Stats};
 pub use views::{LinkView, NodeView, ShardView, SlotRangeView};
 
 use crate::id::{Epoch, NodeId, NodeIp};

@@ -10,7 +10,7 @@ use super::node::NodeIdx;
 use super::send::PongRecipients;
 use super::{Cx, LinkId, Machine, notice};
 use crate::id::NodeId;
-use crate::wire::{MigrationDirection, Extension, HeartbeatKind};
+use crate::wire::{Extension, HeartbeatKind, MigrationDirection};
 use protocol::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,9 +106,10 @@ impl Machine {
             return Vec::new();
         }
         let mut groups: BTreeMap<(MigrationDirection, NodeId), Vec<Slot>> = BTreeMap::new();
-        for (direction, slots) in
-            [(MigrationDirection::Migrating, &self.slots.migrating), (MigrationDirection::Importing, &self.slots.importing)]
-        {
+        for (direction, slots) in [
+            (MigrationDirection::Migrating, &self.slots.migrating),
+            (MigrationDirection::Importing, &self.slots.importing),
+        ] {
             for (slot, other) in slots {
                 let other = &self.nodes[*other];
                 let is_target = direction == MigrationDirection::Migrating && other.shard == node.shard;
@@ -153,8 +154,10 @@ impl Machine {
     /// Returns the imports of this replica's master. They are saved in nodes.conf, because a replica that is promoted after a
     /// restart would otherwise delete the imported keys as [stale](super::foreign_keys).
     pub(super) fn master_imports(&self) -> Vec<(Slot, NodeId)> {
-        let imports =
-            self.master_open_slots.iter().filter(|(_, (direction, _))| *direction == MigrationDirection::Importing);
+        let imports = self
+            .master_open_slots
+            .iter()
+            .filter(|(_, (direction, _))| *direction == MigrationDirection::Importing);
         imports.map(|(slot, (_, source))| (*slot, *source)).collect()
     }
 
@@ -174,8 +177,12 @@ impl Machine {
         self.todo.save = true;
         let open = |direction, id| NodeId::parse(id).map(|id| (slot, (direction, id)));
         match change {
-            SlotChange::Migrating(id) => self.master_open_slots.extend(open(MigrationDirection::Migrating, id)),
-            SlotChange::Importing(id) => self.master_open_slots.extend(open(MigrationDirection::Importing, id)),
+            SlotChange::Migrating(id) => {
+                self.master_open_slots.extend(open(MigrationDirection::Migrating, id))
+            }
+            SlotChange::Importing(id) => {
+                self.master_open_slots.extend(open(MigrationDirection::Importing, id))
+            }
             SlotChange::Stable => {}
             SlotChange::Node(id) => {
                 if let Some(owner) = self.lookup(id).filter(|owner| self.nodes[*owner].is_master()) {
@@ -202,7 +209,11 @@ impl Machine {
                 open.filter_map(|(slot, (_, id))| Some((*slot, self.successor(self.nodes.find(id)?))));
             return with_node.collect();
         }
-        let own = if wanted == MigrationDirection::Migrating { &self.slots.migrating } else { &self.slots.importing };
+        let own = if wanted == MigrationDirection::Migrating {
+            &self.slots.migrating
+        } else {
+            &self.slots.importing
+        };
         own.iter().map(|(slot, other)| (*slot, *other)).collect()
     }
 

@@ -153,7 +153,9 @@ impl Machine {
     /// Records when the replication link breaks. Requires: `facts` has not yet been stored in `self.replication`.
     pub(super) fn watch_replication_link(&mut self, cx: &Cx<'_>, facts: &ReplicationStatus) {
         match (self.replication.master_link, facts.master_link) {
-            (MasterLinkState::Up { .. }, MasterLinkState::Down { .. }) => self.sync.link_lost_ms = Some(cx.now_ms),
+            (MasterLinkState::Up { .. }, MasterLinkState::Down { .. }) => {
+                self.sync.link_lost_ms = Some(cx.now_ms)
+            }
             (_, MasterLinkState::Down { .. }) => {}
             _ => self.sync.link_lost_ms = None,
         }

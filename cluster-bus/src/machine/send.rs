@@ -207,7 +207,8 @@ impl Machine {
         let unclaimed = self.slots.unclaimed.bitmap();
         let claimed: SlotBitmap =
             std::array::from_fn::<u8, SLOT_BITMAP_LEN, _>(|i| node.slots.bitmap()[i] & !unclaimed[i]);
-        let (config_epoch, node) = (node.config_epoch, node.id);
+        let config_epoch = node.config_epoch;
+        let node = node.id;
         self.send_to(cx, to, Body::Update { config_epoch, node, slots: &claimed });
     }
 

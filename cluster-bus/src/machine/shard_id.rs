@@ -76,8 +76,8 @@ impl Machine {
             && !self.config.speaks_like_redis
             && !self.replication.is_starting
             && !self.is_in_doubt();
-        let (is_shared, is_migrating) =
-            (is_ready && others().any(must_leave), is_ready && others().any(is_peer));
+        let is_shared = is_ready && others().any(must_leave);
+        let is_migrating = is_ready && others().any(is_peer);
         self.shard_shared_since_ms = self.shard_shared_since_ms.or(Some(cx.steady_ms)).filter(|_| is_shared);
         let is_confirmed =
             self.shard_shared_since_ms.is_some_and(|since_ms| self.is_supported_after(since_ms));

@@ -51,12 +51,15 @@ impl ClusterState {
 
     /// Resets the state as if this node had just restarted as a master.
     pub(super) fn restart_as_master(&mut self) {
-        (self.ok, self.is_restarted_master, self.ready_ms) = (false, true, None);
+        self.ok = false;
+        self.is_restarted_master = true;
+        self.ready_ms = None;
     }
 
     /// Stops waiting for nodes that may have more data.
     pub(super) fn end_waits(&mut self, now_ms: i64) {
-        (self.is_restarted_master, self.has_lacked_data) = (false, false);
+        self.is_restarted_master = false;
+        self.has_lacked_data = false;
         self.ready_ms = Some(now_ms - WRITABLE_DELAY_MS);
     }
 }
@@ -227,7 +230,8 @@ impl Machine {
     /// Whether this master has been without a lease for longer than the node timeout. If it has not had a lease since
     /// it restarted, the limit is capped at `RestartWaitReason::TIMEOUT_MS`.
     fn has_waited_too_long(&self, cx: &Cx<'_>) -> bool {
-        let timeout_ms = if self.state.restarted_ms.is_some() { RestartWaitReason::TIMEOUT_MS } else { i64::MAX };
+        let timeout_ms =
+            if self.state.restarted_ms.is_some() { RestartWaitReason::TIMEOUT_MS } else { i64::MAX };
         let limit_ms = self.config.node_timeout_ms.min(timeout_ms);
         self.state.without_lease_since_ms.is_some_and(|since_ms| cx.steady_ms - since_ms > limit_ms)
     }

@@ -149,7 +149,8 @@ impl Machine {
         self.send_heartbeat(cx, link, kind);
         let node = &mut self.nodes[idx];
         if pending_since_ms != 0 {
-            (node.ping_sent_ms, node.ping_repeated_ms) = (pending_since_ms, cx.now_ms);
+            node.ping_sent_ms = pending_since_ms;
+            node.ping_repeated_ms = cx.now_ms;
         }
     }
 

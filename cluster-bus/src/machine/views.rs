@@ -3,13 +3,13 @@
 
 use super::commands::lossy;
 use super::node::{Node, NodeIdx};
-use super::{CommandError, FailoverStats, LinkId, Machine, Stats, ClusterSummary};
+use super::{ClusterSummary, CommandError, FailoverStats, LinkId, Machine, Stats};
 use crate::flags::NodeFlags;
-use crate::for_clients::{ClientFacingInfo, ClientConnectionKind};
+use crate::for_clients::{ClientConnectionKind, ClientFacingInfo};
 use crate::id::{Address, Epoch, NodeId, ShardId};
 use crate::nodes_conf::NodeLineFormat;
 use crate::routing::{NO_OWNER, RouteNode, RoutingTable};
-use crate::wire::{MigrationDirection, MessageType};
+use crate::wire::{MessageType, MigrationDirection};
 use protocol::Slot;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -131,7 +131,11 @@ impl Machine {
     }
 
     /// CLUSTER REPLICAS: returns a line for each replica of a master.
-    pub fn replica_lines(&self, id: &[u8], client: ClientConnectionKind) -> Result<Vec<String>, CommandError> {
+    pub fn replica_lines(
+        &self,
+        id: &[u8],
+        client: ClientConnectionKind,
+    ) -> Result<Vec<String>, CommandError> {
         let idx = self.lookup(id).ok_or_else(|| CommandError::UnknownNode { id: lossy(id) })?;
         if self.nodes[idx].is_replica() {
             return Err(CommandError::NotAMaster);
@@ -148,7 +152,8 @@ impl Machine {
                 let open = self.shown_open_slots(direction).into_iter();
                 open.map(|(slot, other)| (slot, self.nodes[other].id)).collect()
             };
-            (record.migrating, record.importing) = (open(MigrationDirection::Migrating), open(MigrationDirection::Importing));
+            (record.migrating, record.importing) =
+                (open(MigrationDirection::Migrating), open(MigrationDirection::Importing));
         }
         let mut line = String::new();
         record.write_line(&mut line, NodeLineFormat::Client, client.uses_tls);

@@ -119,9 +119,8 @@ impl Server {
     fn last_linked_ms(&self) -> Option<i64> {
         match self.link {
             MasterLinkState::Never => None,
-            MasterLinkState::Up { last_interaction_ms: at_ms } | MasterLinkState::Down { since_ms: at_ms } => {
-                Some(at_ms)
-            }
+            MasterLinkState::Up { last_interaction_ms: at_ms }
+            | MasterLinkState::Down { since_ms: at_ms } => Some(at_ms),
         }
     }
 

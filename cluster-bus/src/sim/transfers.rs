@@ -10,7 +10,7 @@
 use super::net::Host;
 use super::parcels::{PARCELS, Version, parcels_in, slots_of};
 use super::world::World;
-use crate::{MigrationId, SlotSet, TransferStage, Transfer};
+use crate::{MigrationId, SlotSet, Transfer, TransferStage};
 use std::collections::VecDeque;
 
 /// The source gives up this long after pausing commands for the migrating slots.
@@ -191,8 +191,10 @@ impl World {
     }
 
     fn export(&mut self, job: &mut Job, host: Host) -> bool {
-        let Some((stage @ (TransferStage::Exporting | TransferStage::Offered | TransferStage::Released), is_known)) =
-            self.stage_at(job, SOURCE)
+        let Some((
+            stage @ (TransferStage::Exporting | TransferStage::Offered | TransferStage::Released),
+            is_known,
+        )) = self.stage_at(job, SOURCE)
         else {
             return false;
         };
@@ -239,7 +241,13 @@ impl World {
         let is_over = |transfer: &&Transfer| {
             matches!(
                 machine.stage_of(&transfer.name),
-                Some((TransferStage::Left | TransferStage::Abandoned | TransferStage::Withdrawn | TransferStage::Taken, true))
+                Some((
+                    TransferStage::Left
+                        | TransferStage::Abandoned
+                        | TransferStage::Withdrawn
+                        | TransferStage::Taken,
+                    true
+                ))
             )
         };
         for transfer in machine.transfers().filter(is_over).cloned().collect::<Vec<_>>() {

@@ -167,8 +167,9 @@ fn decode_heartbeat<'a>(
     if frame.len() < after_gossip {
         return Err(WireError::LengthMismatch { len: frame.len(), expected: after_gossip });
     }
-    let gossip =
-        (0..count).map(|i| GossipEntry::decode(frame, HEADER_LEN + i * GOSSIP_LEN)).collect::<Result<_, _>>()?;
+    let gossip = (0..count)
+        .map(|i| GossipEntry::decode(frame, HEADER_LEN + i * GOSSIP_LEN))
+        .collect::<Result<_, _>>()?;
     let mut extensions = Vec::new();
     let mut at = after_gossip;
     for _ in 0..layout.extensions.unwrap_or(0) {

@@ -8,7 +8,7 @@ use super::header::id_at;
 use super::{Header, WireError, u16_at, u32_at, u64_at};
 use crate::id::{Epoch, ID_LEN, MigrationId, NodeId, ShardId};
 use crate::in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
-use crate::transfer::{TransferStage, Transfer};
+use crate::transfer::{Transfer, TransferStage};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
@@ -120,8 +120,11 @@ impl<'a> Extension<'a> {
             CLIENT_TLS_PORT => Extension::ClientTlsPort(u16_at(inside, at + HEAD_LEN)?),
             ZONE => Extension::Zone(up_to_nul(payload)),
             MIGRATING | IMPORTING => {
-                let direction =
-                    if extension_type == MIGRATING { MigrationDirection::Migrating } else { MigrationDirection::Importing };
+                let direction = if extension_type == MIGRATING {
+                    MigrationDirection::Migrating
+                } else {
+                    MigrationDirection::Importing
+                };
                 let count_at = at + HEAD_LEN + ID_LEN;
                 let slot = |nth| u16_at(inside, count_at + 2 + nth * 2).ok().and_then(Slot::new);
                 let slots = (0..usize::from(u16_at(inside, count_at)?))
@@ -167,7 +170,8 @@ impl<'a> Extension<'a> {
             Extension::ClientTlsPort(port) => encode_one(CLIENT_TLS_PORT, &[&port.to_be_bytes()], out),
             Extension::Zone(zone) => encode_one(ZONE, &[zone, &[0]], out),
             Extension::OpenSlots { direction, node, slots } => {
-                let extension_type = if *direction == MigrationDirection::Migrating { MIGRATING } else { IMPORTING };
+                let extension_type =
+                    if *direction == MigrationDirection::Migrating { MIGRATING } else { IMPORTING };
                 let numbers: Vec<u8> = slots.iter().flat_map(|slot| slot.get().to_be_bytes()).collect();
                 encode_one(
                     extension_type,

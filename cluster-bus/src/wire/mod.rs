@@ -18,7 +18,7 @@ mod tests;
 
 pub use body::{Body, HeartbeatKind};
 pub use error::WireError;
-pub use ext::{MigrationDirection, Extension};
+pub use ext::{Extension, MigrationDirection};
 pub use frame::{DEFAULT_MAX_FRAME_BYTES, Deframer, frame_len};
 pub use gossip::{GOSSIP_LEN, GossipEntry};
 pub use header::{BalasFields, HEADER_LEN, Header, MessageFlags, SHARED_HEADER, raw_sender, raw_type};

@@ -65,7 +65,8 @@ impl ShortMessage {
             return None;
         }
         let value = u64_at(frame, VALUE).ok()?;
-        let (high, low) = (u16_at(frame, DURATION_HIGH).ok()?, u16_at(frame, DURATION_LOW).ok()?);
+        let high = u16_at(frame, DURATION_HIGH).ok()?;
+        let low = u16_at(frame, DURATION_LOW).ok()?;
         let sent_ms = value.cast_signed();
         let duration_ms = u32::from(high) << 16 | u32::from(low);
         match u16_at(frame, TYPE).ok()? {

@@ -77,7 +77,8 @@ fn shard_id() -> impl Strategy<Value = ShardId> {
 
 /// Versions begin with 1.
 fn stamp() -> impl Strategy<Value = InSyncSetVersion> {
-    (any::<u64>(), 1..=u64::MAX).prop_map(|(epoch, version)| InSyncSetVersion { epoch: Epoch(epoch), version })
+    (any::<u64>(), 1..=u64::MAX)
+        .prop_map(|(epoch, version)| InSyncSetVersion { epoch: Epoch(epoch), version })
 }
 
 prop_compose! {
@@ -119,7 +120,8 @@ fn extension() -> impl Strategy<Value = Extension<'static>> {
             .prop_map(|(stored, backs)| Extension::Answer { stored, backs }),
         (any::<bool>(), node_id(), proptest::collection::vec(0..16384u16, 0..9)).prop_map(
             |(is_source, node, slots)| {
-                let direction = if is_source { MigrationDirection::Migrating } else { MigrationDirection::Importing };
+                let direction =
+                    if is_source { MigrationDirection::Migrating } else { MigrationDirection::Importing };
                 Extension::OpenSlots {
                     direction,
                     node,

@@ -90,7 +90,11 @@ impl Budget {
     }
 
     #[inline]
-    pub(crate) fn pay_for_match(&mut self, value: View<'_>, trail: &[LocationStep<'_>]) -> Result<(), TooComplex> {
+    pub(crate) fn pay_for_match(
+        &mut self,
+        value: View<'_>,
+        trail: &[LocationStep<'_>],
+    ) -> Result<(), TooComplex> {
         self.matches.spend(1 + trail.len() / LEVELS_PER_MATCH)?;
         self.spend_bytes(value.memory_bytes() + trail.iter().map(LocationStep::bytes).sum::<usize>())
     }

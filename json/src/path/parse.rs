@@ -1,7 +1,7 @@
 //! Parses paths by recursive descent, without backtracking.
 
 use super::Path;
-use super::syntax::{Comparison, Filter, Step, FilterOperand};
+use super::syntax::{Comparison, Filter, FilterOperand, Step};
 use crate::value::{Number, Value};
 use std::borrow::Cow;
 
@@ -98,7 +98,8 @@ impl<'a> Parser<'a> {
     /// Consumes `token`, the parenthesis or bracket that closes a filter.
     fn close_filter(&mut self, token: &str) -> ParseResult<()> {
         let rules = [self.could_compare.then_some(COMPARISONS), Some("and, or"), self.could_continue];
-        (self.could_compare, self.could_continue) = (false, None);
+        self.could_compare = false;
+        self.could_continue = None;
         if self.eat(token) {
             Ok(())
         } else {
@@ -223,7 +224,8 @@ impl<'a> Parser<'a> {
     /// Parses a quoted string. Only the enclosing quote character and the backslash can be escaped.
     fn string(&mut self) -> Option<Value> {
         let quote = char::from(self.peek().filter(|byte| matches!(byte, b'"' | b'\''))?);
-        let (mut text, mut rest) = (String::new(), self.rest()[1..].chars());
+        let mut text = String::new();
+        let mut rest = self.rest()[1..].chars();
         loop {
             match rest.next()? {
                 '\\' => text.push(rest.next().filter(|&escaped| escaped == quote || escaped == '\\')?),
@@ -288,7 +290,8 @@ impl<'a> Parser<'a> {
     /// Parses the right side of `=~`. As in Redis, the filter never matches if the left side is a literal, or if the
     /// pattern is a literal that contains a backslash.
     fn pattern(&mut self, left: FilterOperand) -> ParseResult<Filter> {
-        let (start, right) = (self.at, self.term(TERMS)?);
+        let start = self.at;
+        let right = self.term(TERMS)?;
         self.could_compare = false;
         Ok(match (left, right) {
             (FilterOperand::Literal(_), _) => Filter::NEVER,
@@ -307,7 +310,11 @@ impl<'a> Parser<'a> {
             let first = has_name.then(|| self.step()).transpose()?;
             let steps: Vec<_> = first.into_iter().chain(self.steps()?).collect();
             self.could_continue = Some(if steps.is_empty() { "root" } else { DESCENDANTS });
-            return Ok(if is_current { FilterOperand::Current(steps) } else { FilterOperand::Root(steps, position) });
+            return Ok(if is_current {
+                FilterOperand::Current(steps)
+            } else {
+                FilterOperand::Root(steps, position)
+            });
         }
         self.could_continue = None;
         let words = [("true", true.into()), ("false", false.into()), ("null", Value::NULL)];

@@ -154,7 +154,8 @@ impl Matcher {
     /// Processes the states active at position `at`. Returns whether a match ends there, and the number of states
     /// visited.
     fn advance(&mut self, automaton: &NFA, text: &[u8], at: usize) -> (bool, usize) {
-        let (states, mut visits) = (automaton.states(), 0);
+        let states = automaton.states();
+        let mut visits = 0;
         self.round += 1;
         while let Some(id) = self.pending.pop() {
             visits += 1;

@@ -2,8 +2,8 @@
 
 use super::budget::{Budget, BudgetCounter, TooComplex};
 use super::patterns::PatternCache;
-use super::syntax::{Comparison, Filter, Step, FilterOperand};
-use super::{LocationStep, Location, Path};
+use super::syntax::{Comparison, Filter, FilterOperand, Step};
+use super::{Location, LocationStep, Path};
 use crate::value::{Value, View};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -69,7 +69,8 @@ impl Path {
             found(value, trail);
             Ok(())
         });
-        (budget.steps, budget.patterns) = (search.work, search.patterns);
+        budget.steps = search.work;
+        budget.patterns = search.patterns;
         result
     }
 }
@@ -119,7 +120,8 @@ impl<'a> PathEvaluator<'a> {
                 let elements = array.range(start..end);
                 self.work.spend(elements.len())?;
                 let mut chosen = (start..).zip(elements).step_by(*step);
-                chosen.try_for_each(|(index, child)| self.enter(LocationStep::Index(index), rest, child, found))
+                chosen
+                    .try_for_each(|(index, child)| self.enter(LocationStep::Index(index), rest, child, found))
             }
             (Step::Children, _) => children(value, |edge, child| self.enter(edge, rest, child, found)),
             (Step::Descendants, _) => {
@@ -142,7 +144,9 @@ impl<'a> PathEvaluator<'a> {
     ) -> Result<(), TooComplex> {
         self.work.spend(1 + name.memory_bytes() / BYTES_PER_STEP)?;
         let (View::Object(object), View::String(name)) = (parent, name.view()) else { return Ok(()) };
-        object.entry(name).map_or(Ok(()), |(name, child)| self.enter(LocationStep::Name(name), rest, child, found))
+        object
+            .entry(name)
+            .map_or(Ok(()), |(name, child)| self.enter(LocationStep::Name(name), rest, child, found))
     }
 
     fn enter(
@@ -241,7 +245,9 @@ impl<'a> PathEvaluator<'a> {
         steps: &[Step],
         start: View<'a>,
     ) -> Result<(Vec<View<'a>>, Option<View<'a>>), TooComplex> {
-        let (mut earlier, mut last, mut values_left) = (Vec::new(), None, self.values_left);
+        let mut earlier = Vec::new();
+        let mut last = None;
+        let mut values_left = self.values_left;
         self.nested(|search| {
             search.follow(steps, start, &mut |value, _| {
                 earlier.extend(last.replace(value));
@@ -278,7 +284,9 @@ pub(crate) fn children<'a, E>(
         View::Array(array) => {
             array.iter().enumerate().try_for_each(|(at, child)| visit(LocationStep::Index(at), child))
         }
-        View::Object(object) => object.iter().try_for_each(|(name, child)| visit(LocationStep::Name(name), child)),
+        View::Object(object) => {
+            object.iter().try_for_each(|(name, child)| visit(LocationStep::Name(name), child))
+        }
         _ => Ok(()),
     }
 }

@@ -71,7 +71,8 @@ impl Edits {
     /// whole document should be replicated instead, because no such commands exist or they would be larger than the
     /// document.
     pub fn apply_for_effects(self, root: &mut Value, copies: CopyMode) -> Option<Vec<ReplicatedCommand>> {
-        let (mut all, mut bytes) = (Some(Vec::new()), 0);
+        let mut all = Some(Vec::new());
+        let mut bytes = 0;
         self.apply_and(root, copies, |root, location, edit, keeps_order| {
             let is_worth_it = bytes <= root.memory_bytes().max(SMALL_OBJECT_BYTES);
             let Some(so_far) = all.as_mut() else { return };

@@ -1,7 +1,7 @@
 //! Parses Valkey paths by recursive descent, without backtracking.
 
 use super::Error;
-use super::syntax::{Comparison, Filter, Operand, Path, Step, FilterSubject};
+use super::syntax::{Comparison, Filter, FilterSubject, Operand, Path, Step};
 use crate::value::Value;
 
 /// Maximum nesting depth of parentheses.
@@ -217,7 +217,8 @@ impl<'a> Parser<'a> {
             return self.json_string();
         }
         self.expect("'")?;
-        let (mut name, mut rest) = (String::new(), self.until('\'').0.chars().peekable());
+        let mut name = String::new();
+        let mut rest = self.until('\'').0.chars().peekable();
         while let Some(next) = rest.next() {
             let escaped = rest.peek().filter(|_| next == '\\').and_then(|&letter| unescaped(letter));
             rest.next_if(|_| escaped.is_some());

@@ -3,12 +3,13 @@
 
 use super::Error;
 use crate::path::{Budget, Location};
-use crate::value::{ShapeBuilder, Number, Value, View};
+use crate::value::{Number, ShapeBuilder, Value, View};
 
 /// Resolves `location` as a JSON Pointer in a document that has changed since the location was found. Unlike a
 /// location, a pointer does not distinguish the name `"0"` from the index 0.
 pub(super) fn resolve(root: &Value, location: &Location) -> Option<Location> {
-    let (mut value, mut edges) = (root.view(), Vec::new());
+    let mut value = root.view();
+    let mut edges = Vec::new();
     for edge in &location.0 {
         let token = match edge.view() {
             View::Number(Number::Int(index)) => index.to_string(),

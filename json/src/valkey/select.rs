@@ -1,8 +1,8 @@
 //! Finds the matches of a Valkey path, depth first.
 
 use super::Error;
-use super::syntax::{Comparison, Filter, Operand, Path, Step, FilterSubject};
-use crate::path::{BYTES_PER_STEP, Budget, LocationStep, Location, MAX_RECURSION, TooComplex, children};
+use super::syntax::{Comparison, Filter, FilterSubject, Operand, Path, Step};
+use crate::path::{BYTES_PER_STEP, Budget, Location, LocationStep, MAX_RECURSION, TooComplex, children};
 use crate::value::{Number, Value, View};
 use foldhash::HashSet;
 
@@ -122,7 +122,9 @@ impl<'a> PathEvaluator<'a, '_> {
             },
             (Step::Names(names), View::Object(_)) => names.iter().try_for_each(|name| {
                 let member = self.member(value, name)?;
-                of_branch(member.map_or(Ok(()), |(name, child)| self.enter(LocationStep::Name(name), rest, child)))
+                of_branch(
+                    member.map_or(Ok(()), |(name, child)| self.enter(LocationStep::Name(name), rest, child)),
+                )
             }),
             (Step::Name { .. } | Step::Names(_), _) if self.purpose == SearchMode::Read => Ok(()),
             (Step::Name { .. } | Step::Names(_), _) => Err(Error::MemberOfNonObject),
@@ -140,7 +142,8 @@ impl<'a> PathEvaluator<'a, '_> {
             }
             (&Step::Slice { start, end, step }, View::Array(array)) => {
                 let bound = |index| from_start(index, array.len()).clamp(0, array.len() as i64);
-                let (mut index, end) = (bound(start), bound(end.unwrap_or(i64::MAX)));
+                let mut index = bound(start);
+                let end = bound(end.unwrap_or(i64::MAX));
                 while if step > 0 { index < end } else { index > end } {
                     of_branch(self.element(value, index, rest))?;
                     index = index.saturating_add(step);

@@ -316,7 +316,8 @@ fn before_zero(text: &str) -> &str {
 
 /// Returns the range of elements that JSON.ARRTRIM keeps. Unlike in Redis, negative indices do not count from the end.
 pub(super) fn kept(start: i64, stop: i64, len: usize) -> Range<usize> {
-    let (start, end) = (start.max(0), stop.saturating_add(1).min(len as i64));
+    let start = start.max(0);
+    let end = stop.saturating_add(1).min(len as i64);
     if start < end { start as usize..end as usize } else { 0..0 }
 }
 

@@ -57,7 +57,8 @@ impl<'a> Array<'a> {
     /// Calls `visit` for each element. This is faster than [`Array::iter`].
     #[inline]
     pub fn for_each(self, mut visit: impl FnMut(View<'a>)) {
-        let (mut index, len) = (0, self.len());
+        let mut index = 0;
+        let len = self.len();
         while index < len {
             for element in self.leaf_from(index) {
                 visit(element);
@@ -92,7 +93,8 @@ impl<'a> Array<'a> {
                 }
                 Node::Branch(_, parts) => {
                     let (at, start) = locate(parts, index);
-                    (node, index) = (&parts[at].array, index - start);
+                    node = &parts[at].array;
+                    index = index - start;
                 }
                 _ => return Leaf::Items([].iter()),
             }
@@ -245,7 +247,8 @@ fn splice_in_place(node: &mut Value, range: Range<usize>, new: &[Value]) -> bool
         }
         Node::Branch(size, parts) => {
             let (at, start) = locate(parts, range.start);
-            let (parts, inner) = (&mut Arc::make_mut(parts)[at..], range.start - start..range.end - start);
+            let parts = &mut Arc::make_mut(parts)[at..];
+            let inner = range.start - start..range.end - start;
             if range.end > parts[0].end
                 || !resized(size, &mut parts[0].array, |part| splice_in_place(part, inner, new))
             {
@@ -264,7 +267,11 @@ pub(super) fn memory_bytes(values: &[Value]) -> usize {
 }
 
 /// Applies `change` to a child, and updates the parent's cached size.
-pub(super) fn resized<R>(parent: &mut ContainerSize, child: &mut Value, change: impl FnOnce(&mut Value) -> R) -> R {
+pub(super) fn resized<R>(
+    parent: &mut ContainerSize,
+    child: &mut Value,
+    change: impl FnOnce(&mut Value) -> R,
+) -> R {
     let before = child.memory_bytes();
     let result = change(child);
     parent.adjust(before, child.memory_bytes());
@@ -306,7 +313,8 @@ fn leaves(items: &mut [Value]) -> Vec<Value> {
 
 fn branch(mut parts: Vec<BranchChild>) -> Value {
     parts.shrink_to_fit();
-    let (mut end, mut bytes) = (0, branch_bytes(&parts));
+    let mut end = 0;
+    let mut bytes = branch_bytes(&parts);
     for part in &mut parts {
         end += Array(&part.array).len();
         bytes += part.array.memory_bytes();

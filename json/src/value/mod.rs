@@ -126,7 +126,8 @@ impl Value {
     /// Appends to a string, and returns its new length in bytes. Returns `None` if this is not a string.
     pub fn push_str(&mut self, suffix: &str) -> Option<usize> {
         let View::String(text) = self.view() else { return None };
-        let (old_len, len) = (text.len(), text.len() + suffix.len());
+        let old_len = text.len();
+        let len = text.len() + suffix.len();
         match &mut self.0 {
             Node::Growing(size, block) if len <= block.slice.len() && block::is_unique(block) => {
                 block::modify(block, |bytes| bytes[old_len..len].copy_from_slice(suffix.as_bytes()));

@@ -3,7 +3,7 @@
 
 use super::array::{self, Array, Elements};
 use super::block::{self, Block, ContainerSize};
-use super::shape::{self, NameIter, ShapeBuilder, Shape};
+use super::shape::{self, NameIter, Shape, ShapeBuilder};
 use super::wide::{self, WideObject};
 use super::{Node, Value, View};
 use std::{mem, slice};
@@ -154,7 +154,8 @@ impl Value {
             Node::Record(len, size, record)
                 if old_len + values.len() <= shape::MAX_NAMES && shape::are_short(names) =>
             {
-                let (before, added) = (own_bytes(record), array::memory_bytes(values));
+                let before = own_bytes(record);
+                let added = array::memory_bytes(values);
                 block::splice(record, old_len, shape::MAX_NAMES, old_len..old_len, values.len(), |gap| {
                     gap.swap_with_slice(values);
                 });

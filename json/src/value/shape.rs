@@ -84,7 +84,8 @@ pub(super) fn extended(shape: &Shape, names: &[u8]) -> Shape {
 pub(super) fn swap_removed(shape: &Shape, position: usize) -> Shape {
     let mut names = NameIter(&shape.slice);
     let removed_bytes = names.nth(position).map_or(0, |name| 1 + name.len());
-    let (before, after) = (&shape.slice[..shape.slice.len() - names.0.len() - removed_bytes], names.0);
+    let before = &shape.slice[..shape.slice.len() - names.0.len() - removed_bytes];
+    let after = names.0;
     let (between, last) = after.split_at(after.len() - names.last().map_or(0, |name| 1 + name.len()));
     intern::valid_names(&[before, last, between].concat())
 }

@@ -101,7 +101,8 @@ pub(super) fn without_duplicates<'a>(
     members: impl Iterator<Item = (&'a [u8], Value)>,
     count: usize,
 ) -> (Vec<&'a [u8]>, Vec<Value>, NameIndex) {
-    let (mut names, mut values) = (Vec::with_capacity(count), Vec::with_capacity(count));
+    let mut names = Vec::with_capacity(count);
+    let mut values = Vec::with_capacity(count);
     let mut table = NameIndex::new(count);
     for (name, value) in members {
         let hash = table.hash(name);
@@ -165,11 +166,13 @@ impl WideObject {
         for array in [&mut self.names, &mut self.values] {
             array.splice(position..position + 1, &[]);
         }
-        let (len, mask) = (self.len(), self.table.mask);
+        let len = self.len();
+        let mask = self.table.mask;
         if len < mask / 8 {
             self.rebuild_table();
         } else if position < len {
-            let (mask, removed) = (mask as u32, position as u32 + 1);
+            let mask = mask as u32;
+            let removed = position as u32 + 1;
             for segment in &mut self.table.segments {
                 Arc::make_mut(segment)
                     .iter_mut()

@@ -129,7 +129,8 @@ impl<T> Estimator<T> {
         read(&Vec::from_iter(self.training.items()), &mut |index, text| {
             texts.extend(LENGTHS.contains(&text.len()).then(|| (index, text.to_vec())));
         })?;
-        let (meter, mut saved_bytes) = (SizeMeter::new(train(texts.into_values())), 0.0);
+        let meter = SizeMeter::new(train(texts.into_values()));
+        let mut saved_bytes = 0.0;
         let (strings, items): (Vec<_>, Vec<_>) =
             self.measured.items().map(|(string, item)| (*string, item)).unzip();
         let keys_like =

@@ -64,7 +64,8 @@ impl Compression {
         pace: &mut dyn FnMut(usize),
     ) -> ReviewOutcome {
         let current = self.codec.load_full();
-        let (mut strings, mut trainer) = (RandomStrings::new(keyspace, rng.fork()), Trainer::default());
+        let mut strings = RandomStrings::new(keyspace, rng.fork());
+        let mut trainer = Trainer::default();
         let mut pace = |bytes| pace(bytes + sample::WORK_BYTES);
         while !trainer.is_full()
             && let Some(string) = strings.next(&current, &mut || pace(trainer.memory_bytes()))

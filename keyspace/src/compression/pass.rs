@@ -60,14 +60,16 @@ impl RecompressionPass {
 
     /// Advances the pass by recompressing a small batch of strings in one slot.
     pub fn step(&mut self, keyspace: &Keyspace) -> PassStatus {
-        let (compression, position) = (keyspace.compression(), &mut self.position);
+        let compression = keyspace.compression();
+        let position = &mut self.position;
         let Some(db) = keyspace.db(position.db) else { return self.end_pass(compression) };
         let Some(slot) = db.key_counts().and_then(|key_counts| key_counts.next(position.slot)) else {
             *position = Position { db: position.db + 1, ..Position::default() };
             return PassStatus::Continues;
         };
         if slot.index() != position.slot {
-            (position.slot, position.cursor) = (slot.index(), 0);
+            position.slot = slot.index();
+            position.cursor = 0;
         }
         let Some(mut guard) = db.try_lock_for(slot, SLOT_TIMEOUT) else { return PassStatus::Blocked };
         let (mut found, mut keys, mut bytes) = (Vec::<Box<[u8]>>::new(), 0, 0);

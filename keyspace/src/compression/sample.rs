@@ -94,13 +94,15 @@ impl<'k> RandomStrings<'k> {
     fn draw(&mut self, current: &Codec) -> Option<SampledString> {
         let rank = self.rng.usize(..*self.ends.last()?);
         let index = self.ends.partition_point(|end| *end <= rank);
-        let (db, before) = (&self.keyspace.dbs()[index], self.ends[..index].last().unwrap_or(&0));
+        let db = &self.keyspace.dbs()[index];
+        let before = self.ends[..index].last().unwrap_or(&0);
         let (slot, _) = db.key_counts()?.locate_key(rank - before)?;
         let guard =
             if self.blocked < MAX_BLOCKED { db.try_lock_for(slot, SLOT_TIMEOUT) } else { db.try_lock(slot) };
         self.blocked += usize::from(guard.is_none());
         let entry = guard.as_ref()?.random(&mut self.rng)?;
-        let (string, id) = (entry.compressible()?, hash(entry.key()).wrapping_add(index as u64));
+        let string = entry.compressible()?;
+        let id = hash(entry.key()).wrapping_add(index as u64);
         let is_weighted = self.favors_long && self.seen.len() >= UNWEIGHTED_STRINGS;
         let weight = if is_weighted { LONG_BYTES.div_ceil(string.len()) } else { 1 };
         // Select by key hash instead of at random, so that a rejected key is also rejected if it is drawn again.
@@ -132,7 +134,8 @@ impl DictionaryComparison {
         pace: &mut dyn FnMut(),
     ) -> DictionaryComparison {
         let candidate = Codec::new(Dictionary::for_measuring(candidate.clone()));
-        let (mut result, mut compared_bytes) = (DictionaryComparison::default(), 0);
+        let mut result = DictionaryComparison::default();
+        let mut compared_bytes = 0;
         while compared_bytes < COMPARED_BYTES
             && let Some(string) = strings.next(current, pace)
         {

@@ -53,7 +53,9 @@ impl GramCounts {
     /// Counts the grams of a string, and returns how many of them have just reached a count of `MIN_STRINGS`.
     fn add(&mut self, string: &[u8]) -> usize {
         self.strings += 1;
-        let (number, mut used, mut frequent) = (self.strings, 0, 0);
+        let number = self.strings;
+        let mut used = 0;
+        let mut frequent = 0;
         for gram in string.windows(GRAM) {
             let count = self.of(gram);
             let is_first = count.last != number;
@@ -148,7 +150,8 @@ impl Trainer {
         // The server exempts the memory reported through `pace` from `maxmemory`. Report the table's size before
         // allocating it, so that the allocation cannot cause evictions.
         pace(memory_bytes);
-        let (by_hash, shift) = (vec![GramCount::default(); cells], u64::BITS - cells.ilog2());
+        let by_hash = vec![GramCount::default(); cells];
+        let shift = u64::BITS - cells.ilog2();
         let mut counts = GramCounts { by_hash, shift, strings: 0, used_cells: 0, frequent_cells: 0 };
         for string in &self.kept {
             pace(memory_bytes);
@@ -168,7 +171,8 @@ impl Trainer {
 
 /// Trains a dictionary as a server would. Requires: the strings are in random order.
 pub fn train(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> DictionaryContent {
-    let (mut trainer, mut strings) = (Trainer::default(), strings.into_iter());
+    let mut trainer = Trainer::default();
+    let mut strings = strings.into_iter();
     while !trainer.is_full()
         && let Some(string) = strings.next()
     {
@@ -182,13 +186,15 @@ pub fn train(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> DictionaryC
 fn choose_pieces(strings: &[Vec<u8>], mut counts: GramCounts, mut pace: impl FnMut(usize)) -> Vec<u8> {
     let mut pieces = BinaryHeap::new();
     for (number, string) in (0..).zip(strings) {
-        let (most, capacity) = (pieces.len() + string.len() / MIN_PIECE_GRAMS, pieces.capacity());
+        let most = pieces.len() + string.len() / MIN_PIECE_GRAMS;
+        let capacity = pieces.capacity();
         let needed = if most > capacity { most.max(2 * capacity) } else { capacity };
         pace(needed);
         pieces.reserve_exact(needed - pieces.len());
         find_pieces(&mut counts, number, string, &mut pieces);
     }
-    let (mut chosen, mut len) = (Vec::new(), 0);
+    let mut chosen = Vec::new();
+    let mut len = 0;
     while let Some(piece) = pieces.pop() {
         let text = &strings[usize::from(piece.string)][piece.start as usize..][..usize::from(piece.len)];
         // Rescore lazily. Choosing a piece can only lower the scores of other pieces, so the top piece is still among
@@ -220,10 +226,12 @@ fn find_pieces(counts: &mut GramCounts, number: u16, string: &[u8], pieces: &mut
         let count = string.get(at..at + GRAM).map_or(0, |gram| counts.of(gram).strings);
         if count < MIN_STRINGS || grams == MAX_PIECE_GRAMS {
             if grams >= MIN_PIECE_GRAMS {
-                let (start, len) = ((at - grams) as u32, (grams + GRAM - 1) as u16);
+                let start = (at - grams) as u32;
+                let len = (grams + GRAM - 1) as u16;
                 pieces.push(Piece { score: sum * 16 / u32::from(len), string: number, len, start });
             }
-            (grams, sum) = (0, 0);
+            grams = 0;
+            sum = 0;
         }
         if count >= MIN_STRINGS {
             (grams, sum) = (grams + 1, sum + u32::from(count));

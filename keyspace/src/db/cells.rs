@@ -30,7 +30,10 @@ pub(super) struct PartitionCells {
 
 impl PartitionCells {
     pub(super) fn allocated(count: usize) -> PartitionCells {
-        PartitionCells { all: (0..count).map(|_| PartitionCell::default()).collect(), groups: OnceLock::new() }
+        PartitionCells {
+            all: (0..count).map(|_| PartitionCell::default()).collect(),
+            groups: OnceLock::new(),
+        }
     }
 
     /// Returns a cell, if it is allocated.

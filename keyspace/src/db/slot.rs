@@ -23,7 +23,7 @@ use std::ops::{Bound, Range};
 use protocol::{Module, ModuleSet};
 
 use crate::compressor::Compression;
-use crate::db::snapshot::{KeyChangeKind, EVERYTHING, IncrementalSave, StepLimit};
+use crate::db::snapshot::{EVERYTHING, IncrementalSave, KeyChangeKind, StepLimit};
 use crate::defragmenter::{Defragmenter, ResumePoint, is_name_sparse};
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
@@ -344,7 +344,8 @@ impl SlotData {
         self.expires = 0;
         if let Some(extras) = &mut self.extras {
             extras.expiring = None;
-            (extras.timed, extras.timed_sets) = (Deadlines::default(), 0);
+            extras.timed = Deadlines::default();
+            extras.timed_sets = 0;
             extras.streams.clear();
             extras.modules = ModuleSet::NONE;
             self.trim();
@@ -364,7 +365,8 @@ impl SlotData {
     /// Like [`SlotData::swap_entries`], for slots of the same keyspace. The state of a running snapshot moves with the
     /// keys.
     pub(crate) fn swap_within_keyspace(&mut self, other: &mut SlotData) {
-        let (single_slot_save, other_save) = (self.take_incremental_save(), other.take_incremental_save());
+        let single_slot_save = self.take_incremental_save();
+        let other_save = other.take_incremental_save();
         self.swap_entries(other);
         for (data, save) in [(self, other_save), (other, single_slot_save)] {
             if let Some(save) = save {
@@ -380,7 +382,8 @@ impl SlotData {
         mem::swap(&mut self.table, &mut other.table);
         mem::swap(&mut self.expires, &mut other.expires);
         if self.extras.is_some() || other.extras.is_some() {
-            let (one, two) = (self.extras.get_or_insert_default(), other.extras.get_or_insert_default());
+            let one = self.extras.get_or_insert_default();
+            let two = other.extras.get_or_insert_default();
             mem::swap(&mut one.expiring, &mut two.expiring);
             mem::swap(&mut one.timed, &mut two.timed);
             mem::swap(&mut one.timed_sets, &mut two.timed_sets);

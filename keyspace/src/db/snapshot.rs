@@ -52,7 +52,13 @@ pub trait SlotSaver: Send + Sync {
     /// Saves `entries`. The slot is locked, so implementations should be fast: encode small values, and clone
     /// references to large ones. Each key is passed at most once, but a large slot takes several calls. If `change` is
     /// `Some`, a command triggered the save and is about to make that change to the key.
-    fn save(&self, db: usize, slot: Slot, change: Option<KeyChangeKind>, entries: &mut dyn Iterator<Item = &Entry>);
+    fn save(
+        &self,
+        db: usize,
+        slot: Slot,
+        change: Option<KeyChangeKind>,
+        entries: &mut dyn Iterator<Item = &Entry>,
+    );
 
     /// Takes ownership of the keys of a slot that was flushed during the snapshot. The saver must call
     /// [`FlushedSlot::step`] until it returns true.
@@ -375,9 +381,12 @@ impl IncrementalSave {
         if position(key_hash) < self.cursor {
             return false;
         }
-        let (mark, entry) = (self.marks.get(key_hash), table.find(key_hash, key));
+        let mark = self.marks.get(key_hash);
+        let entry = table.find(key_hash, key);
         let may_create = matches!(change, KeyChangeKind::InPlaceOrCreation | KeyChangeKind::Replacement);
-        if entry.is_none() && !may_create || mark == Some(ChangeMark::Saved) && change != KeyChangeKind::Removal {
+        if entry.is_none() && !may_create
+            || mark == Some(ChangeMark::Saved) && change != KeyChangeKind::Removal
+        {
             return false;
         }
         let mut is_alone = true;

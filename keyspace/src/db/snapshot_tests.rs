@@ -24,7 +24,13 @@ impl Collector {
 }
 
 impl SlotSaver for Collector {
-    fn save(&self, db: usize, slot: Slot, _: Option<KeyChangeKind>, entries: &mut dyn Iterator<Item = &Entry>) {
+    fn save(
+        &self,
+        db: usize,
+        slot: Slot,
+        _: Option<KeyChangeKind>,
+        entries: &mut dyn Iterator<Item = &Entry>,
+    ) {
         let mut held = self.held.lock();
         for entry in entries {
             assert_eq!(Slot::of(entry.key()), slot);

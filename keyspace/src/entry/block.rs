@@ -132,7 +132,8 @@ impl Block {
     /// Replaces the value and expiry. Allocates only if the block size or the key's offset changes.
     #[inline]
     pub(super) fn replace(&mut self, value: StoredValue<'_, SharedObject>, expire_at_ms: Option<i64>) {
-        let (old, access) = (self.shape(), self.parts().access);
+        let old = self.shape();
+        let access = self.parts().access;
         let new = BlockLayout::of(old.key_len, &value, expire_at_ms.is_some());
         if (new.size(), new.key_at()) != (old.size(), old.key_at()) {
             *self = Block::new(self.parts().key, value, expire_at_ms, access);

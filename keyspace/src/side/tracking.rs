@@ -116,7 +116,8 @@ impl TrackingClients {
     pub fn prune(&mut self, cursor: u64, mut is_wanted: impl FnMut(ClientId) -> bool) -> u64 {
         let mut changed = Vec::new();
         let next = self.by_key.scan(cursor, |tracked| {
-            let (key, clients) = (&tracked.key, tracked.clients.ids());
+            let key = &tracked.key;
+            let clients = tracked.clients.ids();
             let wanted: Vec<ClientId> = clients.iter().copied().filter(|&client| is_wanted(client)).collect();
             if wanted.len() < clients.len() {
                 changed.push((key.clone(), wanted));
@@ -126,7 +127,8 @@ impl TrackingClients {
             self.take(&key);
             if !wanted.is_empty() {
                 self.items += wanted.len();
-                self.by_key.insert(hash(&key), Box::new(TrackedKey { key, clients: ClientIdSet::new(wanted) }));
+                self.by_key
+                    .insert(hash(&key), Box::new(TrackedKey { key, clients: ClientIdSet::new(wanted) }));
             }
         }
         next

@@ -187,7 +187,8 @@ impl Chunk {
     fn push_header(&mut self, header: u64) -> &mut [u8] {
         let size = EncodedSize::of(header);
         self.reserve_back(size);
-        let (data_start, header_end) = (self.data.end, self.headers.start);
+        let data_start = self.data.end;
+        let header_end = self.headers.start;
         self.data.end += size.data;
         self.headers.start -= size.headers;
         self.write_header(data_start, header_end, header)
@@ -260,7 +261,8 @@ impl Chunk {
     fn extend_front(&mut self, size: EncodedSize) {
         if self.data.start < size.data || self.capacity() < (self.headers.end + size.headers) as usize {
             // Split the free space between data and headers in their current proportion, so that both run out together.
-            let (capacity, needed) = (self.capacity_for(size), self.byte_len() + size.total());
+            let capacity = self.capacity_for(size);
+            let needed = self.byte_len() + size.total();
             let free = (capacity - needed) as u64;
             let for_headers = free * u64::from(self.end().0.headers + size.headers) / needed as u64;
             let data = size.data + (free - for_headers) as u32;
@@ -292,7 +294,8 @@ impl Chunk {
     }
 
     fn capacity_for(&self, more: EncodedSize) -> usize {
-        let (needed, present) = (self.byte_len() + more.total(), self.capacity());
+        let needed = self.byte_len() + more.total();
+        let present = self.capacity();
         if needed <= present {
             present
         } else {

@@ -192,7 +192,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
             Element::Bytes(text) => text,
             Element::Int(value) => &value.to_le_bytes()[..data_len(header)],
         };
-        let (mut rest, mut index) = (self.iter(), 0);
+        let mut rest = self.iter();
+        let mut index = 0;
         loop {
             let start = self.offset_of(&rest);
             let (headers, data) = rest.next_encoded()?;
@@ -212,7 +213,8 @@ impl<'a, const PARTS: usize> Iter<'a, PARTS> {
     /// Returns the headers of the next record, and the data of all its parts.
     #[inline(always)]
     fn next_encoded(&mut self) -> Option<([u64; PARTS], &'a [u8])> {
-        let (mut headers, mut len) = ([0; PARTS], 0);
+        let mut headers = [0; PARTS];
+        let mut len = 0;
         for header in &mut headers {
             *header = varint::take(&mut self.0)?;
             len += data_len(*header);
@@ -261,7 +263,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Requires: the key stays the same, and integers are passed as [`Element::Int`].
     #[inline]
     pub(super) fn replace(&mut self, place: RecordPosition, record: [Element<'_>; PARTS]) {
-        let (old_len, len) = (place.bytes.len(), record_len(record));
+        let old_len = place.bytes.len();
+        let len = record_len(record);
         write_record(self.resize(place.bytes, len), record);
         // A long value can take most of the block.
         if len < old_len && self.reports_hashtable() {
@@ -296,7 +299,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     pub(super) fn retain(&mut self, mut keep: impl FnMut([Element<'_>; PARTS]) -> bool) {
         // Copy each run of kept records in one piece. The first run includes the count prefix, which is corrected
         // below.
-        let (mut kept, mut from) = (Vec::with_capacity(allocated(self.bytes.len())), 0);
+        let mut kept = Vec::with_capacity(allocated(self.bytes.len()));
+        let mut from = 0;
         let (mut rest, mut len) = (self.iter(), self.len());
         while let (start, Some(record)) = (self.offset_of(&rest), rest.next()) {
             if !keep(record) {
@@ -322,7 +326,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     }
 
     fn set_len(&mut self, len: usize) {
-        let (old, new) = (self.offset_of(&self.iter()), prefix_of(len, self.reports_hashtable()));
+        let old = self.offset_of(&self.iter());
+        let new = prefix_of(len, self.reports_hashtable());
         write_varint(self.resize(0..old, varint::len_of(new)), new);
     }
 

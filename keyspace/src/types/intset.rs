@@ -148,7 +148,8 @@ impl Intset {
             self.widen(width_for(value));
         }
         let Err(index) = self.search(value) else { return false };
-        let (width, old_len) = (self.width(), self.bytes.len());
+        let width = self.width();
+        let old_len = self.bytes.len();
         let start = HEADER_LEN + index * width;
         let bytes = self.bytes.edit(width);
         bytes.resize(old_len + width, 0);

@@ -164,7 +164,8 @@ impl Listpack {
         if total_bytes(bytes) != bytes.len() {
             return Err(Corrupt { offset: 0 });
         }
-        let (mut at, mut count) = (HEADER_LEN, 0);
+        let mut at = HEADER_LEN;
+        let mut count = 0;
         while at < end {
             at = validate_entry(&bytes[..end], at).ok_or(Corrupt { offset: at })?;
             count += 1;
@@ -287,7 +288,8 @@ impl Listpack {
     /// Returns the position of the first element equal to `text`. Compares only every `stride`-th element.
     pub fn find(&self, text: &[u8], stride: usize) -> Option<Pos> {
         let wanted_int = parse_i64(text);
-        let (mut at, end) = (HEADER_LEN, self.end());
+        let mut at = HEADER_LEN;
+        let end = self.end();
         while at < end {
             let (element, encoded_len) = decode(&self.bytes, at);
             let found = match element {
@@ -314,7 +316,8 @@ impl Listpack {
     /// Iterates over the elements at `indices`. The iterator is empty if any index is out of range.
     pub fn range(&self, indices: Range<usize>) -> Iter<'_> {
         let ends = || {
-            let (steps, first) = (indices.len().checked_sub(1)?, self.seek(indices.start as i64)?);
+            let steps = indices.len().checked_sub(1)?;
+            let first = self.seek(indices.start as i64)?;
             let last = if steps < usize::from(header_count(&self.bytes)).saturating_sub(indices.end) {
                 (0..steps).try_fold(first, |pos, _| self.next(pos))?
             } else {
@@ -421,8 +424,10 @@ impl Listpack {
 
     /// Removes up to `count` elements starting at `pos`, and returns the position of the element that followed them.
     pub fn delete_many(&mut self, pos: Pos, count: usize) -> Option<Pos> {
-        let (start, end) = (pos.offset(), self.end());
-        let (mut stop, mut removed) = (start, 0);
+        let start = pos.offset();
+        let end = self.end();
+        let mut stop = start;
+        let mut removed = 0;
         while removed < count && stop < end {
             stop += entry_len(&self.bytes, stop);
             removed += 1;
@@ -446,7 +451,9 @@ impl Listpack {
 
     /// Keeps only the elements for which `keep(index, element)` returns true.
     pub fn retain(&mut self, mut keep: impl FnMut(usize, Element<'_>) -> bool) {
-        let (mut from, mut to, end) = (HEADER_LEN, HEADER_LEN, self.end());
+        let mut from = HEADER_LEN;
+        let mut to = HEADER_LEN;
+        let end = self.end();
         let (mut index, mut removed) = (0, 0);
         let bytes = self.bytes.edit(0);
         while from < end {
@@ -470,7 +477,8 @@ impl Listpack {
     /// Replaces `removed_len` bytes at `at` (nothing or one entry) with an entry for `element`.
     fn splice(&mut self, at: usize, removed_len: usize, element: Element<'_>) {
         let entry = EncodedEntry::of(element);
-        let (old_len, new_len) = (self.bytes.len(), self.bytes.len() - removed_len + entry.len());
+        let old_len = self.bytes.len();
+        let new_len = self.bytes.len() - removed_len + entry.len();
         assert!(new_len <= u32::MAX as usize, "the length of a listpack has 32 bits");
         let bytes = self.bytes.edit(new_len.saturating_sub(old_len));
         if new_len > old_len {
@@ -716,7 +724,11 @@ impl BacklenEncoding {
         while rest.len() > 1 {
             let len = encoded_len(rest)?;
             if is_ambiguous_len(len) {
-                return Some(if *rest.get(len)? == 0 { BacklenEncoding::Long } else { BacklenEncoding::Short });
+                return Some(if *rest.get(len)? == 0 {
+                    BacklenEncoding::Long
+                } else {
+                    BacklenEncoding::Short
+                });
             }
             rest = rest.get(len + backlen_len(len)..)?;
         }
@@ -734,9 +746,11 @@ impl Listpack {
         if backlens == BacklenEncoding::Long || !self.has_ambiguous_element() {
             return Cow::Borrowed(&self.bytes);
         }
-        let (mut out, mut at) = (self.bytes[..HEADER_LEN].to_vec(), HEADER_LEN);
+        let mut out = self.bytes[..HEADER_LEN].to_vec();
+        let mut at = HEADER_LEN;
         while self.bytes[at] != END {
-            let (len, start) = (decode(&self.bytes, at).1, out.len());
+            let len = decode(&self.bytes, at).1;
+            let start = out.len();
             let end = at + len + backlen_len(len);
             out.extend_from_slice(&self.bytes[at..end - usize::from(is_ambiguous_len(len))]);
             write_backlen(&mut out[start + len..], len);

@@ -123,7 +123,8 @@ fn compress_with<I: OptionalIndex, const N: usize>(
         for inner in at - noted.min(len - 1)..at.min(input.len() - MIN_COPY) {
             seen[place_of(three_bytes(input, inner))] = I::from_index(inner);
         }
-        (literals_from, misses) = (at, 0);
+        literals_from = at;
+        misses = 0;
     }
     if out.len() - start <= most_bytes {
         write_literals(&input[literals_from..], input.len() - literals_from, out);
@@ -169,7 +170,8 @@ fn write_literals(mut input: &[u8], mut count: usize, out: &mut Vec<u8>) {
         let run = count.min(MAX_LITERALS);
         out.push(run as u8 - 1);
         append_first(run, input, out);
-        (input, count) = (&input[run..], count - run);
+        input = &input[run..];
+        count = count - run;
     }
 }
 
@@ -189,7 +191,8 @@ fn append_first(count: usize, input: &[u8], out: &mut Vec<u8>) {
 
 #[inline(always)]
 fn write_copy(len: usize, back: usize, out: &mut Vec<u8>) {
-    let (len, back) = (len - 2, back - 1);
+    let len = len - 2;
+    let back = back - 1;
     if len < 7 {
         out.push((len << 5 | back >> 8) as u8);
     } else {
@@ -237,7 +240,8 @@ pub fn decompress(input: &[u8], len: usize) -> Result<Vec<u8>, Corrupt> {
 /// Like [`decompress`], but streams the output to `take`. On error, the caller must discard the output so far.
 pub fn decompress_in_pieces(mut input: &[u8], len: u64, mut take: impl FnMut(&[u8])) -> Result<(), Corrupt> {
     const PIECE_BYTES: usize = 64 << 10;
-    let (mut out, mut passed) = (Vec::new(), 0);
+    let mut out = Vec::new();
+    let mut passed = 0;
     while let Some(&control) = input.split_off_first() {
         if usize::from(control) < MAX_LITERALS {
             out.extend_from_slice(input.split_off(..=usize::from(control)).ok_or(Corrupt)?);

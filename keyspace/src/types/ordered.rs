@@ -116,7 +116,8 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
 
     /// Returns the number of items with a smaller key.
     pub(super) fn rank(&self, key: K) -> usize {
-        let (mut node, mut before) = (&self.root, 0);
+        let mut node = &self.root;
+        let mut before = 0;
         loop {
             match node {
                 Node::Leaf(items) => return before + place_for(items, key),

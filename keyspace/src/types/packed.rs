@@ -141,13 +141,15 @@ impl<'a> BucketView<'a> {
     }
 
     fn with<const PARTS: usize>(self, tag: u8, parts: [&[u8]; PARTS]) -> ThinBytes {
-        let (count, lens) = (encode_len(self.tags.len() + 1), EncodedLengths::of(parts));
+        let count = encode_len(self.tags.len() + 1);
+        let lens = EncodedLengths::of(parts);
         let head = [count.as_slice(), self.tags, &[tag], self.records, lens.as_slice()];
         join(&head, parts, &[])
     }
 
     fn with_replaced<const PARTS: usize>(self, found: RecordLocation, parts: [&[u8]; PARTS]) -> ThinBytes {
-        let (count, lens) = (encode_len(self.tags.len()), EncodedLengths::of(parts));
+        let count = encode_len(self.tags.len());
+        let lens = EncodedLengths::of(parts);
         let before = &self.records[..found.start];
         join(&[count.as_slice(), self.tags, before, lens.as_slice()], parts, &self.records[found.end..])
     }
@@ -157,8 +159,10 @@ impl<'a> BucketView<'a> {
             return None;
         }
         let count = encode_len(self.tags.len() - 1);
-        let (tags_before, tags_behind) = (&self.tags[..found.index], &self.tags[found.index + 1..]);
-        let (before, behind) = (&self.records[..found.start], &self.records[found.end..]);
+        let tags_before = &self.tags[..found.index];
+        let tags_behind = &self.tags[found.index + 1..];
+        let before = &self.records[..found.start];
+        let behind = &self.records[found.end..];
         Some(ThinBytes::from_parts(&[count.as_slice(), tags_before, tags_behind, before, behind]))
     }
 
@@ -239,7 +243,8 @@ fn record_len<const PARTS: usize>(bytes: &[u8]) -> usize {
 /// Splits the first record in `bytes` into its parts. Also returns its length.
 #[inline]
 fn split_record<const PARTS: usize>(bytes: &[u8]) -> ([&[u8]; PARTS], usize) {
-    let (mut lens, mut at) = ([0; PARTS], 0);
+    let mut lens = [0; PARTS];
+    let mut at = 0;
     for len in &mut lens {
         let (decoded, used) = decode_len(&bytes[at..]);
         *len = decoded;
@@ -427,7 +432,11 @@ impl<const PARTS: usize> PackedTable<PARTS> {
     /// Visits the records in a *span*, a range of scan positions.
     ///
     /// Requires: the span does not extend beyond the one that [`PackedTable::span`] returns for its start.
-    pub(super) fn scan_span(&self, ScanRange { start, end }: ScanRange, mut visit: impl FnMut([&[u8]; PARTS])) {
+    pub(super) fn scan_span(
+        &self,
+        ScanRange { start, end }: ScanRange,
+        mut visit: impl FnMut([&[u8]; PARTS]),
+    ) {
         if self.is_empty() {
             return;
         }
@@ -573,8 +582,8 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         let half = 1 << count.ilog2();
         self.buckets.push(None);
         let moves = |parts: [&[u8]; PARTS]| hash(parts[0]) as usize & half != 0;
-        let (mut staying, mut moving) =
-            (Vec::with_capacity(2 * MAX_RECORDS), Vec::with_capacity(2 * MAX_RECORDS));
+        let mut staying = Vec::with_capacity(2 * MAX_RECORDS);
+        let mut moving = Vec::with_capacity(2 * MAX_RECORDS);
         for (tag, record, parts) in BucketView::of(self.bucket(count - half)).iter::<PARTS>() {
             if moves(parts) { moving.push((tag, record)) } else { staying.push((tag, record)) }
         }
@@ -600,7 +609,8 @@ impl<const PARTS: usize> PackedTable<PARTS> {
             if self.bucket(index).is_none() {
                 return self.put(index, taken);
             }
-            let (held, taken) = (BucketView::of(self.bucket(index)), BucketView::of(&taken));
+            let held = BucketView::of(self.bucket(index));
+            let taken = BucketView::of(&taken);
             let all = held.iter::<PARTS>().chain(taken.iter::<PARTS>());
             let all: Vec<_> = all.map(|(tag, record, _)| (tag, record)).collect();
             let joined = BucketView::build(&all);

@@ -28,7 +28,8 @@ pub(super) fn read(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
     if byte < MORE {
         return Some(u64::from(byte));
     }
-    let (mut number, mut shift) = (u64::from(byte & !MORE), 0);
+    let mut number = u64::from(byte & !MORE);
+    let mut shift = 0;
     while byte >= MORE {
         byte = next()?;
         shift += 7;

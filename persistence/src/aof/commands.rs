@@ -51,7 +51,8 @@ pub(crate) fn batches<const N: usize>(
         count += 1;
         if count == ELEMENTS_MAX || bytes >= BYTES_MAX {
             finish_batch(&mut words, out);
-            (count, bytes) = (0, 0);
+            count = 0;
+            bytes = 0;
         }
     }
     if count > 0 {

@@ -79,7 +79,8 @@ pub fn plan(storage: &impl Storage, names: &AofNames) -> Result<LoadPlan, PlanEr
     let mut files = Vec::new();
     let infos = manifest.base.iter().map(|info| (info, true));
     for (info, is_base) in infos.chain(manifest.incrs.iter().map(|info| (info, false))) {
-        let (name, start_offset) = (info.name.clone(), info.start_offset);
+        let name = info.name.clone();
+        let start_offset = info.start_offset;
         match storage.size(&names.path(&name))? {
             Some(size_bytes) => {
                 files.push(PlannedFile { name, size_bytes, is_base, start_offset, is_last: false });

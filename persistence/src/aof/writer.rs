@@ -215,7 +215,8 @@ impl<S: Storage> AofWriter<S> {
         commands: &mut Vec<u8>,
         annotate: impl FnOnce(&mut Vec<u8>, u32) -> io::Result<()>,
     ) -> io::Result<()> {
-        let (len, checksum) = (commands.len(), self.checksum.after(commands));
+        let len = commands.len();
+        let checksum = self.checksum.after(commands);
         let written = annotate(commands, checksum.value())
             .and_then(|()| self.append(commands, checksum.after(&commands[len..])));
         commands.truncate(len);
@@ -286,7 +287,8 @@ impl<S: Storage> AofWriter<S> {
         self.manifest = manifest;
         self.file = file;
         self.checksum = self.checksum.with_next_file();
-        (self.size_bytes, self.synced_bytes) = (0, 0);
+        self.size_bytes = 0;
+        self.synced_bytes = 0;
         Ok(())
     }
 
@@ -294,7 +296,8 @@ impl<S: Storage> AofWriter<S> {
     fn restart_waiting(&mut self) -> io::Result<()> {
         self.file.truncate(0)?;
         self.checksum = AofChecksum::default();
-        (self.size_bytes, self.synced_bytes) = (0, 0);
+        self.size_bytes = 0;
+        self.synced_bytes = 0;
         Ok(())
     }
 

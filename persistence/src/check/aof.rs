@@ -198,7 +198,8 @@ impl AofChecker<'_> {
             match OpenOptions::new().read(true).write(self.mode != AofCheckAction::Check).open(path) {
                 Ok(file) => file,
                 Err(error) => {
-                    let (path, error) = (path.display(), error_text(&error));
+                    let path = path.display();
+                    let error = error_text(&error);
                     writeln!(self.out, "Cannot open file {path}: {error}, aborting...")?;
                     return Err(CheckError::Failed);
                 }
@@ -416,7 +417,8 @@ type ReadFailure = Option<ScanError>;
 
 impl<R: BufRead> Scanner<R> {
     fn run(&mut self, timestamp: Option<i64>) -> io::Result<ScanResult> {
-        let (mut valid_up_to, mut in_multi) = (self.offset, false);
+        let mut valid_up_to = self.offset;
+        let mut in_multi = false;
         loop {
             if !in_multi {
                 valid_up_to = self.offset;

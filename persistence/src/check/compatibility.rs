@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use protocol::Module;
 
 use crate::index_catalog::{Catalog, RecordKind};
-use crate::rdb::{BacklenEncoding, Dialect, Feature, ServerFamily, LoadedEntry, Unsupported, Value, library};
+use crate::rdb::{BacklenEncoding, Dialect, Feature, LoadedEntry, ServerFamily, Unsupported, Value, library};
 
 /// Maximum number of keys listed per unsupported type.
 const LISTED_KEYS: usize = 10;
@@ -106,7 +106,8 @@ impl Incompatibilities {
             writeln!(out, "[move] {}: {}", dialect.server(), self.verdict(dialect, written_in, backlens))?;
         }
         for (module, key) in &self.module_keys {
-            let (name, key) = (module.name(), key.escape_ascii());
+            let name = module.name();
+            let key = key.escape_ascii();
             writeln!(out, "[move] Any server without the module '{name}': no, keys such as '{key}' need it")?;
         }
         for (name, _) in self.indexes.iter(RecordKind::Index) {
@@ -120,7 +121,9 @@ impl Incompatibilities {
     }
 
     fn verdict(&self, server: Dialect, written_in: Dialect, backlens: BacklenEncoding) -> String {
-        if let Some(name) = self.valkey_library.as_ref().filter(|_| server.fork() != Some(ServerFamily::Valkey)) {
+        if let Some(name) =
+            self.valkey_library.as_ref().filter(|_| server.fork() != Some(ServerFamily::Valkey))
+        {
             return format!("no, the function library '{}' uses the global 'server'", name.escape_ascii());
         }
         let filter = self.module_keys.iter().find(|(module, _)| *module == Module::Bloom);

@@ -137,7 +137,13 @@ struct RdbChecker<'a> {
 impl<'a> RdbChecker<'a> {
     fn new(file: impl Read + 'a, now_ms: i64, out: &'a mut dyn Write) -> Self {
         let reader = Reader::new(file, ReadOptions { skip_unsupported: true, ..ReadOptions::default() });
-        RdbChecker { reader, out, counts: KeyTotals::default(), obstacles: Incompatibilities::default(), now_ms }
+        RdbChecker {
+            reader,
+            out,
+            counts: KeyTotals::default(),
+            obstacles: Incompatibilities::default(),
+            now_ms,
+        }
     }
 
     fn run(&mut self) -> io::Result<Verdict> {
@@ -146,7 +152,8 @@ impl<'a> RdbChecker<'a> {
                 Ok(Event::Eof(checksum)) => return self.finish(checksum),
                 Ok(Event::EmptyKey { key, kind }) => {
                     self.counts.keys += 1;
-                    let (offset, what) = (self.reader.offset(), UNEXPECTED_END);
+                    let offset = self.reader.offset();
+                    let what = UNEXPECTED_END;
                     self.report(offset, what, Some(&key), Some(kind))?;
                     return Ok(Verdict::Invalid);
                 }

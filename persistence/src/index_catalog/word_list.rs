@@ -8,7 +8,7 @@
 //! synonym pairs:    ("t" + term, group) and ("g" + group, term)
 //! ```
 
-use super::{Catalog, Edit, FIRST_RESERVED_ALIAS, RecordKind, Record};
+use super::{Catalog, Edit, FIRST_RESERVED_ALIAS, Record, RecordKind};
 use protocol::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -126,7 +126,8 @@ impl WordList {
     /// version even if its contents stay the same, because the current version may not have reached a majority of nodes
     /// and could still be overwritten by a concurrent edit.
     fn changing(&self, pairs: impl Iterator<Item = WordPair>, adds: bool) -> Option<(Vec<Edit>, usize)> {
-        let (mut parts, mut count) = (BTreeMap::new(), 0);
+        let mut parts = BTreeMap::new();
+        let mut count = 0;
         for pair in pairs.filter(|pair| adds || self.parts.contains_key(&part_of(&pair[0]))) {
             let part = parts
                 .entry(part_of(&pair[0]))

@@ -57,7 +57,8 @@ pub(super) fn backlens_in<R: Read>(
         | kind::STREAM_LISTPACKS_5 => (true, &[FieldEncoding::String]),
         _ => return Ok(None),
     };
-    let (mut input, mut stored) = (open(), Vec::new());
+    let mut input = open();
+    let mut stored = Vec::new();
     for _ in 0..if has_nodes { input.len()? } else { 1 } {
         let is_packed = kind != kind::LIST_QUICKLIST_2 || input.len()? == container::PACKED;
         stored.clear();
@@ -66,7 +67,8 @@ pub(super) fn backlens_in<R: Read>(
         walk.fields(&[FieldEncoding::String])?;
         if is_packed
             && walk.bytes > AMBIGUOUS_LEN_MIN as u64
-            && let Some(found) = BacklenEncoding::of(&ChecksumReader::with_buffer(&stored[..], stored.len()).string()?)
+            && let Some(found) =
+                BacklenEncoding::of(&ChecksumReader::with_buffer(&stored[..], stored.len()).string()?)
         {
             return Ok(Some(found));
         }

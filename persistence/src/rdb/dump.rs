@@ -55,7 +55,10 @@ pub fn with_known_version(payload: &[u8]) -> Option<Vec<u8>> {
     let (body, version) = data.split_last_chunk().filter(|_| *checksum == crc64(0, data).to_le_bytes())?;
     let is_valkey = u16::from_le_bytes(*version) > Dialect::Valkey9.version();
     let mut known = body.to_vec();
-    append_footer(&mut known, Dialect::newest_of(if is_valkey { ServerFamily::Valkey } else { ServerFamily::Redis }));
+    append_footer(
+        &mut known,
+        Dialect::newest_of(if is_valkey { ServerFamily::Valkey } else { ServerFamily::Redis }),
+    );
     Some(known)
 }
 
@@ -85,7 +88,8 @@ pub fn restore(payload: &[u8], limits: &Limits) -> Result<Value, RestoreError> {
 /// Returns the decoded size of a Roaring bitmap or module value without decoding it, or 0 for any other payload.
 pub fn expanded_bytes(payload: &[u8]) -> u64 {
     let [kind @ (kind::MODULE_2 | kind::BITMAP), value @ ..] = payload else { return 0 };
-    let (mut input, mut copy) = (ChecksumReader::with_buffer(value, value.len()), Vec::new());
+    let mut input = ChecksumReader::with_buffer(value, value.len());
+    let mut copy = Vec::new();
     if *kind == kind::BITMAP {
         return input.len().ok().filter(|&len| len <= BITMAP_BYTES_MAX).unwrap_or(0);
     }

@@ -148,7 +148,8 @@ impl<R: Read> ChecksumReader<R> {
         self.checksum();
         self.base += self.at as u64;
         self.buffer.clear();
-        (self.at, self.summed) = (0, 0);
+        self.at = 0;
+        self.summed = 0;
     }
 
     #[cold]
@@ -178,7 +179,10 @@ impl<R: Read> ChecksumReader<R> {
     /// bytes and the reader, like [`ChecksumReader::into_parts`].
     pub(crate) fn restart(&mut self) -> (Vec<u8>, &mut R) {
         let unread = self.buffer.drain(..).skip(self.at).collect();
-        (self.at, self.summed, self.base, self.crc) = (0, 0, 0, 0);
+        self.at = 0;
+        self.summed = 0;
+        self.base = 0;
+        self.crc = 0;
         (unread, &mut self.inner)
     }
 

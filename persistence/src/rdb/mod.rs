@@ -47,7 +47,7 @@ pub use error::{RdbError, Unsupported};
 pub use feature::{Feature, FeatureSummary, IncompatibleKey};
 pub use keyspace::listpack::BacklenEncoding;
 pub use load::{LoadError, LoadReport, Sink, load};
-pub use parts::{ValuePart, DumpPayload};
+pub use parts::{DumpPayload, ValuePart};
 pub use raw::{MemoryFootprint, RawEncoding, TargetServer};
 pub use reader::{AccessInfo, ChecksumStatus, Event, LoadedEntry, ReadOptions, ReadPhase, Reader, has_magic};
 pub use scan::{LargeValueInfo, RawKey, ScanMode, ScannedRecord, Scanner, ValueBody};

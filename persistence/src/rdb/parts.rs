@@ -44,7 +44,8 @@ impl<'p> DumpPayload<'p> {
     pub fn parse(payload: &'p [u8]) -> Result<DumpPayload<'p>, RdbError> {
         let (body, dialect) = check_footer(payload).ok_or(BAD_FOOTER)?;
         let form = RawEncoding::of_head(body, dialect)?;
-        let (mut value, mut supplement) = (&body[1..], &[][..]);
+        let mut value = &body[1..];
+        let mut supplement = &[][..];
         if matches!(ValueLayout::of(form.form.kind, dialect), Some(ValueLayout::Stream)) {
             let mut input = ChecksumReader::with_buffer(value, value.len());
             ValueWalker::new(&mut input, &mut Vec::new(), 0).value(form.form.kind, dialect)?;
@@ -61,7 +62,8 @@ impl<'p> DumpPayload<'p> {
         take: &mut dyn FnMut(RawEncoding, &mut dyn Read) -> Result<(), RdbError>,
     ) -> Result<(), RdbError> {
         let failed = |source| RdbError::Io { offset: 0, source };
-        let (mut body, mut head) = (payload.take(len.saturating_sub(FOOTER_BYTES as u64)), Vec::new());
+        let mut body = payload.take(len.saturating_sub(FOOTER_BYTES as u64));
+        let mut head = Vec::new();
         (&mut body).take(HEAD_BYTES).read_to_end(&mut head).map_err(failed)?;
         // The RDB version is in the footer, which has not been read yet, so infer Redis or Valkey from the type byte.
         // The two forks disagree on only two type numbers, and Redis used those only in release candidates.
@@ -104,7 +106,8 @@ impl<'p> DumpPayload<'p> {
     /// Checks that `self.value` holds exactly one encoded value, with no trailing bytes, so that it can be embedded in
     /// an RDB file.
     pub fn check_length(&self) -> Result<(), RdbError> {
-        let (mut input, kind) = (ChecksumReader::with_buffer(self.value, self.value.len()), self.form.form.kind);
+        let mut input = ChecksumReader::with_buffer(self.value, self.value.len());
+        let kind = self.form.form.kind;
         if super::types::hash::TEMPLATE_KINDS.contains(&kind) {
             self.form.decode_from(&mut input)?;
         } else {
@@ -125,7 +128,8 @@ impl RawEncoding {
         if !is_value_kind(kind, dialect) {
             return Err(RdbError::UnknownType { offset: 0, kind });
         }
-        let module_id = (kind == kind::MODULE_2).then(|| ChecksumReader::with_buffer(rest, 0).len()).transpose()?;
+        let module_id =
+            (kind == kind::MODULE_2).then(|| ChecksumReader::with_buffer(rest, 0).len()).transpose()?;
         Ok(RawEncoding { form: RdbType { kind, module_id }, dialect })
     }
 
@@ -162,7 +166,8 @@ impl RawEncoding {
         supplement: &[u8],
         take: &mut dyn FnMut(ValuePart<'_>),
     ) -> Result<(), RdbError> {
-        let (mut input, kind) = (ChecksumReader::new(value), self.form.kind);
+        let mut input = ChecksumReader::new(value);
+        let kind = self.form.kind;
         if kind == kind::STRING {
             return input.string_in_pieces(|piece| take(ValuePart::Text(piece)));
         }

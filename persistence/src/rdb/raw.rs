@@ -129,8 +129,10 @@ impl RawEncoding {
 
     /// Decodes and validates a value. Returns `None` for an empty collection.
     pub fn decode(self, value: &[u8], supplement: &[u8]) -> Result<Option<Value>, RdbError> {
-        let (limits, mut input) = (&Limits::default(), ChecksumReader::with_buffer(value, value.len()));
-        let (dialect, templates) = (self.dialect, &Templates::default());
+        let limits = &Limits::default();
+        let mut input = ChecksumReader::with_buffer(value, value.len());
+        let dialect = self.dialect;
+        let templates = &Templates::default();
         let mut value = Decoder { input: &mut input, limits, dialect, templates }.value(self.form.kind)?;
         if let Some(value) = value.as_mut().filter(|_| !supplement.is_empty()) {
             supplement::apply(&mut ChecksumReader::with_buffer(supplement, supplement.len()), value, limits)?;
@@ -211,7 +213,8 @@ impl RawEncoding {
         let mut left = input.len()?;
         while left > 0 {
             items.clear();
-            let (mut walk, mut count) = (ValueWalker::new(input, &mut items, u64::MAX), 0);
+            let mut walk = ValueWalker::new(input, &mut items, u64::MAX);
+            let mut count = 0;
             while count < left && walk.bytes < PART_BYTES {
                 walk.fields(item)?;
                 count += 1;
@@ -227,7 +230,8 @@ impl RawEncoding {
     pub fn conversion(self, recipient: TargetServer, value: impl Read, supplement: &[u8]) -> Option<Dialect> {
         let TargetServer::Stock(dialect) = recipient else { return None };
         let has_better_form = !supplement.is_empty() && dialect.reads(Dialect::Redis88);
-        let backlens = backlens_in(self.form.kind, || ChecksumReader::with_buffer(value, 1024)).ok().flatten();
+        let backlens =
+            backlens_in(self.form.kind, || ChecksumReader::with_buffer(value, 1024)).ok().flatten();
         let would_crash = backlens.is_some_and(|form| form != dialect.backlens());
         (has_better_form || would_crash || !dialect.reads(self.oldest_dialect())).then_some(dialect)
     }
@@ -280,10 +284,12 @@ impl RawEncoding {
         value: &mut dyn Read,
         supplement: &[u8],
     ) -> io::Result<()> {
-        let (kind, mut tail) = ([self.form.kind], Vec::new());
+        let kind = [self.form.kind];
+        let mut tail = Vec::new();
         self.append_tail(&mut tail, supplement);
         let mut all = kind.as_slice().chain(value).chain(tail.as_slice());
-        let (mut piece, mut crc) = (vec![0; COPY_BYTES], 0);
+        let mut piece = vec![0; COPY_BYTES];
+        let mut crc = 0;
         loop {
             let len = all.read(&mut piece)?;
             if len == 0 {

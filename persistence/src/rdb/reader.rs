@@ -9,7 +9,7 @@ use keyspace::evict::Policy;
 use keyspace::types::Limits;
 
 use super::decode::{Decoder, Value, is_value_kind};
-use super::dialect::{Dialect, ServerFamily, Header};
+use super::dialect::{Dialect, Header, ServerFamily};
 use super::error::{RdbError, Unsupported};
 use super::format::{COMPRESSED_MAGIC, REDIS_MAGIC, VALKEY_MAGIC, module, opcode};
 use super::input::ChecksumReader;

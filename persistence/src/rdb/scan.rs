@@ -12,7 +12,7 @@ use super::error::RdbError;
 use super::format::kind;
 use super::input::ChecksumReader;
 use super::raw::{MemoryFootprint, PART_BYTES, RawEncoding};
-use super::reader::{AccessInfo, KeyAttributes, Event, ReadOptions, Reader, RecordStart};
+use super::reader::{AccessInfo, Event, KeyAttributes, ReadOptions, Reader, RecordStart};
 use super::types::hash::TEMPLATE_KINDS;
 use super::walk::{FieldEncoding, ValueLayout, ValueWalker};
 
@@ -153,7 +153,8 @@ impl<'r> Scanner<'r> {
             && next.range.start == start
         {
             self.reader.input.note_gap(next.range.end - start);
-            (self.pass, form) = (ScanMode::Without(rest), next.form);
+            self.pass = ScanMode::Without(rest);
+            form = next.form;
             (Some(next.body), next.bytes)
         } else if TEMPLATE_KINDS.contains(&kind) {
             form.form.kind = self.copy_without_template(kind)?;
@@ -167,7 +168,8 @@ impl<'r> Scanner<'r> {
                 None => self.walk_whole(&mut form, &supplement)?,
             }
         };
-        let (body, checked) = (large.unwrap_or(ValueBody::Small(&self.value)), self.checked.as_ref());
+        let body = large.unwrap_or(ValueBody::Small(&self.value));
+        let checked = self.checked.as_ref();
         let range = start..self.reader.input.offset();
         Ok(ScannedRecord::Key(RawKey {
             key,
@@ -194,7 +196,8 @@ impl<'r> Scanner<'r> {
         let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, copied_bytes_max);
         walk.value(form.form.kind, form.dialect)?;
         form.form.module_id = walk.module_id;
-        let (bytes, is_large) = (walk.bytes, walk.bytes > small_bytes_max);
+        let bytes = walk.bytes;
+        let is_large = walk.bytes > small_bytes_max;
         if is_large && walk.is_copied() && form.is_supported() {
             self.check(|value| form.decode(value, supplement));
         }
@@ -213,7 +216,8 @@ impl<'r> Scanner<'r> {
         let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, u64::MAX);
         walk.fields(head)?;
         let (count_at, total) = (walk.copy.len(), walk.len()?);
-        let (items_at, mut bytes) = (walk.copy.len(), walk.bytes);
+        let items_at = walk.copy.len();
+        let mut bytes = walk.bytes;
         let part = |value: &[u8], count| form.decode_part(&value[..count_at], count, &value[items_at..]);
         let mut count = 0;
         let mut part_end = SMALL_BYTES_MAX;
@@ -231,7 +235,8 @@ impl<'r> Scanner<'r> {
             (count, bytes) = (count + 1, bytes.saturating_add(walk.bytes));
             has_small_items &= walk.is_copied();
         }
-        let (items_end, tail_at) = (self.value.len(), self.reader.input.offset());
+        let items_end = self.value.len();
+        let tail_at = self.reader.input.offset();
         let is_stream = matches!(ValueLayout::of(form.form.kind, form.dialect), Some(ValueLayout::Stream));
         if is_stream {
             let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, ITEM_BYTES_MAX);

@@ -27,8 +27,11 @@ impl<R: Read> DecompressingReader<R> {
     /// Switches to decompressing the file. `start` must hold all bytes read from the file so far.
     pub(super) fn decompress(&mut self, start: Vec<u8>) -> io::Result<()> {
         let unknown = || io::Error::other("unknown kind of compressed file (VCS)");
-        let DecompressingReader::Plain(rest) = std::mem::replace(self, DecompressingReader::Invalid) else { return Err(unknown()) };
-        let (mut file, mut envelope) = (Cursor::new(start).chain(rest).take(u64::MAX), [0; 7]);
+        let DecompressingReader::Plain(rest) = std::mem::replace(self, DecompressingReader::Invalid) else {
+            return Err(unknown());
+        };
+        let mut file = Cursor::new(start).chain(rest).take(u64::MAX);
+        let mut envelope = [0; 7];
         file.read_exact(&mut envelope)?;
         *self = match envelope {
             [.., 1, 1, 0, 1] => DecompressingReader::Lz4(Box::new(Lz4Decoder::new(file))),

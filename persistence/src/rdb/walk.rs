@@ -92,7 +92,11 @@ pub(super) struct ValueWalker<'w, R> {
 }
 
 impl<'w, R: Read> ValueWalker<'w, R> {
-    pub(super) fn new(input: &'w mut ChecksumReader<R>, copy: &'w mut Vec<u8>, copied_bytes_max: u64) -> Self {
+    pub(super) fn new(
+        input: &'w mut ChecksumReader<R>,
+        copy: &'w mut Vec<u8>,
+        copied_bytes_max: u64,
+    ) -> Self {
         ValueWalker { input, copy, copied_bytes_max, bytes: 0, module_id: None }
     }
 
@@ -157,7 +161,8 @@ impl<'w, R: Read> ValueWalker<'w, R> {
     /// Reads `len` stored bytes, which decode to `decoded_len` bytes.
     fn stored(&mut self, len: u64, decoded_len: u64) -> Result<(), RdbError> {
         self.bytes = self.bytes.saturating_add(len.max(decoded_len));
-        let (is_copied, copy) = (self.is_copied(), &mut *self.copy);
+        let is_copied = self.is_copied();
+        let copy = &mut *self.copy;
         self.input.pass(len, |piece| copy.extend_from_slice(if is_copied { piece } else { &[] }))
     }
 

@@ -29,7 +29,9 @@ pub(super) fn to_listpack(bytes: &[u8]) -> Option<Listpack> {
     }
     let entries = &bytes[..bytes.len() - 1];
     let mut pack = Listpack::with_capacity(bytes.len());
-    let (mut at, mut last_at, mut count) = (HEADER_BYTES, HEADER_BYTES, 0);
+    let mut at = HEADER_BYTES;
+    let mut last_at = HEADER_BYTES;
+    let mut count = 0;
     while at < entries.len() {
         let (stated_len, skip) = previous_len(&entries[at..])?;
         if stated_len != at - last_at {

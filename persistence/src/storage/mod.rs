@@ -11,9 +11,9 @@ mod replace;
 mod overlay;
 
 pub use disk::{DiskStorage, finished_syncs, parent_dir, sync_dir};
-pub use replace::{TemporaryFile, write_atomically};
 pub(crate) use overlay::grows_beyond;
 pub use overlay::{OverlayFile, OverlayStorage};
+pub use replace::{TemporaryFile, write_atomically};
 
 use std::io::{self, Read, Write};
 

@@ -2,7 +2,7 @@
 //! late as possible. A pipeline consists of *stages*. Each runs its APPLY and FILTER *steps*, and then sorts, limits or
 //! groups the rows.
 
-use super::stage::{Stage, TerminalStep, Step};
+use super::stage::{Stage, Step, TerminalStep};
 use std::collections::BTreeSet;
 
 /// The point in the pipeline at which a column is first needed. The reply counts as an extra, final stage.

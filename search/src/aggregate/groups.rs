@@ -30,7 +30,13 @@ pub(super) struct GroupTable<'a> {
 impl<'a> GroupTable<'a> {
     pub(super) fn new(grouping: &'a GroupByClause, seed: u64) -> GroupTable<'a> {
         let numbers = HashMap::with_hasher(FixedState::with_seed(seed));
-        GroupTable { grouping, numbers, states: Vec::new(), key: Writer::default(), rng: Rng::with_seed(seed) }
+        GroupTable {
+            grouping,
+            numbers,
+            states: Vec::new(),
+            key: Writer::default(),
+            rng: Rng::with_seed(seed),
+        }
     }
 
     /// Finds or adds a group, and returns the index of its first entry in `states`.

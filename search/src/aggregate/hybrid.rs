@@ -253,13 +253,21 @@ impl HybridSearch {
     }
 
     /// Builds a table of the keys and scores found by one of the two searches, to be read through a cursor.
-    pub fn table(&self, search: usize, page: &Hits, is_timed_out: &dyn Fn() -> bool) -> Result<ResultTable, Error> {
+    pub fn table(
+        &self,
+        search: usize,
+        page: &Hits,
+        is_timed_out: &dyn Fn() -> bool,
+    ) -> Result<ResultTable, Error> {
         let deadline = &Deadline::new(is_timed_out);
         let mut rows = RowQueue::default();
         for hit in &page.hits {
             rows.push(&[Value::Text(hit.key.clone()), Value::Number(self.score(search, hit))], deadline)?;
         }
-        Ok(ResultTable { columns: ["__key", "__score"].map(|name| ReplyColumn::Named(name.into())).into(), rows })
+        Ok(ResultTable {
+            columns: ["__key", "__score"].map(|name| ReplyColumn::Named(name.into())).into(),
+            rows,
+        })
     }
 }
 

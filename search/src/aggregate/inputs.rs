@@ -230,13 +230,20 @@ impl RowLoader<'_> {
         Ok(())
     }
 
-    fn read_source(&self, row: &mut [Value], source: SourceValue<'_>, inputs: &[KeyColumn]) -> Result<(), Error> {
+    fn read_source(
+        &self,
+        row: &mut [Value],
+        source: SourceValue<'_>,
+        inputs: &[KeyColumn],
+    ) -> Result<(), Error> {
         let as_returned =
             |matches: &[json::View<'_>]| self.request.json_value(matches).flatten().map(Value::Text);
         for KeyColumn { column, from, .. } in inputs {
             let value = match (from, source) {
                 (KeySource::Field { location, is_numeric }, _) => value_at(location, *is_numeric, source),
-                (KeySource::Matches(location), SourceValue::Json(root)) => as_returned(&location.select(root)),
+                (KeySource::Matches(location), SourceValue::Json(root)) => {
+                    as_returned(&location.select(root))
+                }
                 (KeySource::Matches(_), SourceValue::Hash { .. }) => None,
                 (KeySource::All, SourceValue::Json(root)) => {
                     as_returned(&[root.view()]).map(|text| Value::Map(vec![(b"$".to_vec(), text)]))

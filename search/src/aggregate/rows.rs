@@ -42,7 +42,8 @@ impl RowQueue {
         row.resize(width, Value::Missing);
         let end = self.buffer.0.len() - input.0.len();
         deadline.spend(width + (end - self.start) / BYTES_PER_WORK)?;
-        (self.len, self.start) = (len, end);
+        self.len = len;
+        self.start = end;
         Ok(Some(row))
     }
 

@@ -1,8 +1,8 @@
 //! Index options that are evaluated for each document: FILTER, LANGUAGE_FIELD, SCORE_FIELD and PAYLOAD_FIELD.
 
-use super::{Definition, Field, FieldKind, KeyType, FieldPath};
+use super::{Definition, Field, FieldKind, FieldPath, KeyType};
 use crate::error::Error;
-use crate::expression::{Expression, UnresolvedName, Operand, Value};
+use crate::expression::{Expression, Operand, UnresolvedName, Value};
 use crate::limits;
 use crate::words::Language;
 

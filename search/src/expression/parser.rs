@@ -1,7 +1,7 @@
 //! Parses an expression by precedence climbing.
 
 use super::functions::Function;
-use super::{UnresolvedName, Node, Operand, Operator, Resolver, TOO_LARGE, Value};
+use super::{Node, Operand, Operator, Resolver, TOO_LARGE, UnresolvedName, Value};
 use crate::error::Error;
 use crate::limits;
 use std::cmp::Ordering;

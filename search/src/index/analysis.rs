@@ -62,7 +62,12 @@ impl Index {
     }
 
     /// Like [`Index::analyze`], but if `fields` is set, skips the TEXT and TAG fields that are not in it.
-    pub(super) fn analyze_only(&self, key: &[u8], document: Document, fields: Option<&FieldSet>) -> AnalyzedDocument {
+    pub(super) fn analyze_only(
+        &self,
+        key: &[u8],
+        document: Document,
+        fields: Option<&FieldSet>,
+    ) -> AnalyzedDocument {
         let doc = self.records.find(key).unwrap_or_else(|| self.records.next_number());
         let content = document.properties(&self.definition, key).map(|properties| {
             let analyzer = Analyzer { index: self, doc, language: properties.language, fields };
@@ -122,8 +127,10 @@ impl Analyzer<'_> {
         let field = &self.index.definition.fields[place];
         let mut hasher = self.index.hasher.build_hasher();
         strings.iter().for_each(|text| (self.language, &**text).hash(&mut hasher));
-        let mut summary =
-            TextSummary { head: TextFingerprint::new(hasher.finish(), &strings[0]), ..TextSummary::default() };
+        let mut summary = TextSummary {
+            head: TextFingerprint::new(hasher.finish(), &strings[0]),
+            ..TextSummary::default()
+        };
         if self.index.columns[place]
             .summaries
             .head(self.doc)

@@ -31,7 +31,9 @@ impl FieldIndex {
                         .is_missing(doc)
                         .is_none_or(|is_missing| is_missing == matches!(value, AnalyzedValue::Missing))
             }
-            AnalyzedValue::Vectors(vectors) => self.vectors_of(doc).eq(vectors.iter().map(|vector| &*vector.bytes)),
+            AnalyzedValue::Vectors(vectors) => {
+                self.vectors_of(doc).eq(vectors.iter().map(|vector| &*vector.bytes))
+            }
             _ => self.has(doc, value),
         }
     }

@@ -31,7 +31,12 @@ impl<'a> LookupFields<'a> {
     pub(super) fn new(index: &'a Index, of: TermSource, is_scored: bool) -> Result<LookupFields<'a>, Error> {
         Ok(LookupFields(match of {
             TermSource::Tags(field) => {
-                vec![LookupField { column: index.column(field)?, number: None, weight: 1.0, is_queried: true }]
+                vec![LookupField {
+                    column: index.column(field)?,
+                    number: None,
+                    weight: 1.0,
+                    is_queried: true,
+                }]
             }
             TermSource::Words(queried) => {
                 let all = index.text_fields().map(|text| LookupField {
@@ -45,7 +50,10 @@ impl<'a> LookupFields<'a> {
         }))
     }
 
-    fn lists<I: Iterator<Item = PostingList<'a>>>(&self, find: impl Fn(&'a FieldIndex) -> I) -> Vec<FieldPostings<'a>> {
+    fn lists<I: Iterator<Item = PostingList<'a>>>(
+        &self,
+        find: impl Fn(&'a FieldIndex) -> I,
+    ) -> Vec<FieldPostings<'a>> {
         let mut lists = Vec::new();
         self.0.iter().for_each(|field| find(field.column).for_each(|list| lists.push(field.own(list))));
         lists

@@ -33,7 +33,7 @@ use crate::inverted::count_terms;
 use crate::postings::DocId;
 use crate::stats::Stats;
 use crate::vector::VectorStore;
-use analysis::{AnalyzedValues, AnalyzedValue};
+use analysis::{AnalyzedValue, AnalyzedValues};
 use column::FieldIndex;
 use foldhash::quality::FixedState;
 use protocol::Slot;
@@ -84,7 +84,8 @@ impl Index {
     pub fn alter(&mut self, definition: Arc<Definition>) {
         let added = &definition.fields[self.columns.len()..];
         self.columns.extend(added.iter().map(|field| Arc::new(FieldIndex::new(field, self.seed))));
-        (self.definition, self.history.failures) = (definition, 0);
+        self.definition = definition;
+        self.history.failures = 0;
     }
 
     /// Inserts or replaces a document, and runs any due merges. If a value is invalid for its field, the whole document
@@ -105,7 +106,9 @@ impl Index {
         let Ok(Some(AnalyzedValues { values, score, payload })) = content else { return self.remove(key) };
         let length = self.weigh(|field| match values.get(field.place) {
             Some(AnalyzedValue::Strings { summary, .. }) => summary.words.into(),
-            Some(AnalyzedValue::Unchanged) => field.column.summaries.get(doc).map_or(0, |known| known.words.into()),
+            Some(AnalyzedValue::Unchanged) => {
+                field.column.summaries.get(doc).map_or(0, |known| known.words.into())
+            }
             _ => 0,
         });
         if self.records.all.contains(doc) {

@@ -172,7 +172,11 @@ impl<'a> BatchScorer<'a> {
 }
 
 #[multiversion(targets("x86_64+avx2+bmi2+popcnt"))]
-fn add_frequencies(own: FieldPostings<'_>, batch: &DocBatch<'_>, out: &mut Vec<(u32, f64)>) -> Result<(), Error> {
+fn add_frequencies(
+    own: FieldPostings<'_>,
+    batch: &DocBatch<'_>,
+    out: &mut Vec<(u32, f64)>,
+) -> Result<(), Error> {
     batch
         .join(&own.list, |place, cursor| out.push((place as u32, own.weight * f64::from(cursor.frequency()))))
 }
@@ -185,7 +189,8 @@ fn score_bm25(all: &mut [(u32, f64)], idf: f64, lengths: &[f64], mean_length: f6
     let mut own_lengths = [0.0; STEP];
     for summands in all.chunks_mut(STEP) {
         for ((&(place, frequency), value), length) in summands.iter().zip(&mut values).zip(&mut own_lengths) {
-            (*value, *length) = (frequency, lengths[place as usize]);
+            *value = frequency;
+            *length = lengths[place as usize];
         }
         for (value, &length) in values[..summands.len()].iter_mut().zip(&own_lengths) {
             *value = Scorer::Bm25Std.term(idf, *value, length, mean_length);

@@ -272,7 +272,10 @@ impl<'a> Cursor<'a> {
         self.gaps = take(len - 1);
         self.frequencies = take(len);
         self.positions = take(0);
-        (self.block, self.block_len, self.at, self.counted) = (block, len as u32, 0, (0, 0));
+        self.block = block;
+        self.block_len = len as u32;
+        self.at = 0;
+        self.counted = (0, 0);
     }
 
     #[inline]

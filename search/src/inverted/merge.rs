@@ -109,7 +109,8 @@ fn interleave(cursors: &mut [(PostingList<'_>, Cursor<'_>)], out: &mut PostingLi
         for (at, (_, cursor)) in cursors.iter().enumerate() {
             second = second.min(cursor.doc.max(lowest));
             if cursor.doc < lowest {
-                (first, lowest) = (at, cursor.doc);
+                first = at;
+                lowest = cursor.doc;
             }
         }
         if lowest == END {

@@ -61,7 +61,10 @@ impl InvertedIndex {
     }
 
     /// Returns the terms that start with `prefix`. A term appears once per posting list.
-    pub(crate) fn with_prefix<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = (&'a [u8], PostingList<'a>)> {
+    pub(crate) fn with_prefix<'a>(
+        &'a self,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = (&'a [u8], PostingList<'a>)> {
         let of = move |part: &'a LiveSegment| {
             part.entries_from(prefix).take_while(move |(own, _)| own.starts_with(prefix))
         };

@@ -8,7 +8,8 @@ use crate::words::{self, lower_case};
 
 impl<'a> Parser<'a> {
     pub(super) fn words(&mut self) -> ParseResult {
-        let fields = self.scope.unwrap_or(TextFieldMask::MAX) & self.context.fields.unwrap_or(TextFieldMask::MAX);
+        let fields =
+            self.scope.unwrap_or(TextFieldMask::MAX) & self.context.fields.unwrap_or(TextFieldMask::MAX);
         // An apostrophe inside a word must not start a quoted phrase.
         if self.input.peek() == Some(b'\'') && self.input.follows_word() {
             return Err(self.input.syntax_error());

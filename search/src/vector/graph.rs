@@ -175,7 +175,11 @@ impl Graph {
     }
 
     /// Searches for the nodes nearest to the query. Returns `None` if the search exceeds `beam.budget`.
-    pub(super) fn search(&self, points: &PointStore, beam: &SearchParams<'_>) -> Result<Option<Vec<u32>>, Error> {
+    pub(super) fn search(
+        &self,
+        points: &PointStore,
+        beam: &SearchParams<'_>,
+    ) -> Result<Option<Vec<u32>>, Error> {
         let Some(entry) = self.entry else { return Ok(Some(Vec::new())) };
         let start = self.descend(points, beam.query, entry, 0);
         let found = self.search_level(points, beam, &[start], 0)?;

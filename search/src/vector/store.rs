@@ -128,7 +128,11 @@ impl VectorStore {
     /// Rebuilds the graph from the output of `save`. This is slow, so it needs only read access, and returns a closure
     /// that installs the result in the current store. The closure accounts for vectors added or removed in the
     /// meantime.
-    pub(crate) fn restore(&self, name: u64, parts: &[Vec<u8>]) -> Option<impl FnOnce(&mut VectorStore) + use<>> {
+    pub(crate) fn restore(
+        &self,
+        name: u64,
+        parts: &[Vec<u8>],
+    ) -> Option<impl FnOnce(&mut VectorStore) + use<>> {
         let (graph, hnsw) = self.graph.clone().filter(|_| !self.has_links())?;
         let (mut graph, mut linked) = saved::restore(name, parts, graph, &self.points)?;
         let earlier = self.points.clone();

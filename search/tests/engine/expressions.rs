@@ -1,6 +1,6 @@
 //! The values and errors of expressions.
 
-use balas_search::expression::{Expression, UnresolvedName, Operand, Value};
+use balas_search::expression::{Expression, Operand, UnresolvedName, Value};
 
 const CASES: &str = r#"
     1 + 2 * 3 - 8 / 4 % 3 -> 5

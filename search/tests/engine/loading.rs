@@ -1,7 +1,7 @@
 //! Which keys an aggregation reads, and what it makes of those that have changed since its snapshot.
 
 use crate::support::{Shard, show, words};
-use balas_search::{Aggregation, Document, Index, SourceValue, ResultTable};
+use balas_search::{Aggregation, Document, Index, ResultTable, SourceValue};
 use protocol::ArgVec;
 use std::cell::Cell;
 

@@ -1,9 +1,11 @@
 //! Loads and saves users and roles, either as `user` and `role` lines in redis.conf or in a separate `aclfile`.
 
 use crate::role::{self, PrincipalKind, Roles};
-use crate::{Acl, PasswordHash, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
+use crate::{
+    Acl, PasswordHash, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors,
+};
 use command_table::secrets::REDACTED;
-use config::text_file::{self, SyntaxMistake, Syntax, is_false_space};
+use config::text_file::{self, Syntax, SyntaxMistake, is_false_space};
 use config::{Config, Settings, bytes_of, quoted, text_of};
 use os::log;
 use std::collections::{BTreeMap, BTreeSet};

@@ -27,15 +27,15 @@ mod unsaved;
 mod usage;
 mod user;
 
-pub use unsupported_commands::contains as may_be_absent;
 pub use check::{Call, explain, no_longer_permitted, no_perm, refusal};
-pub use databases::{DatabaseScope, AllowedDatabases};
+pub use databases::{AllowedDatabases, DatabaseScope};
 pub use error::RuleError;
 pub use failures::network;
 pub use file::{check_declaration, check_line, may_replicate, redacted_rules};
 pub use limits::Resource;
 pub use log::{Context, Denial, Reason};
 pub use selector::{DenialReason, Selector, is_channel_among};
+pub use unsupported_commands::contains as may_be_absent;
 pub use usage::{DelayGuard, Usage, UsageDelta, UserConnectionGuard};
 pub use user::{PasswordHash, Rules, User};
 

@@ -120,7 +120,9 @@ impl Selector {
             _ if is("alldbs") => self.databases = AllowedDatabases::All,
             _ if is("resetdbs") => self.databases = AllowedDatabases::Only(Default::default()),
             [b'd' | b'D', b'b' | b'B', b'=', list @ ..] => self.databases = AllowedDatabases::parse(list)?,
-            [sign @ (b'+' | b'-'), name @ ..] if unsupported_commands::contains(name) && find(name).is_none() => {
+            [sign @ (b'+' | b'-'), name @ ..]
+                if unsupported_commands::contains(name) && find(name).is_none() =>
+            {
                 self.change_absent(name, *sign == b'+');
             }
             [b'~', pattern @ ..] => self.add_key_pattern(KeyPermissions::all(), pattern)?,

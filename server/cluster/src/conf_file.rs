@@ -11,7 +11,7 @@
 
 use cluster_bus::NodesConf;
 use config::strerror;
-use config::text_file::{self, SyntaxMistake, Syntax};
+use config::text_file::{self, Syntax, SyntaxMistake};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use os::log;

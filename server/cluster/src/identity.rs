@@ -193,7 +193,13 @@ fn parse(text: &str) -> Option<IdentityKeys> {
         let (id, key) = line.split_once(' ')?;
         Some((NodeId::parse(id.as_bytes())?, parse_key(key)?))
     });
-    Some(IdentityKeys { private, public, others: others.collect::<Option<_>>()?, is_changed: false, has_file: true })
+    Some(IdentityKeys {
+        private,
+        public,
+        others: others.collect::<Option<_>>()?,
+        is_changed: false,
+        has_file: true,
+    })
 }
 
 /// The result of a successful handshake: the peer's verified node ID and the session keys.

@@ -3,7 +3,7 @@
 use crate::{Cluster, MachineState};
 use cluster_bus::NodeId;
 use replication::CommitRule;
-use session::{HoldOwner, CommitTicket};
+use session::{CommitTicket, HoldOwner};
 use std::sync::atomic::Ordering::Relaxed;
 use store::{CommitStatus, Publication};
 

@@ -55,7 +55,7 @@ use queues::{HeaderDeduplicator, OutgoingMessage, QueuedMessage};
 use renewal::{LinkRenewal, LinkSecurity};
 use replication::Replication;
 use saves::SaveState;
-use session::{Gate, HoldOwner, Mailboxes, PauseScope, SharedHandles, CommitTicket, UNTIL_RELEASED};
+use session::{CommitTicket, Gate, HoldOwner, Mailboxes, PauseScope, SharedHandles, UNTIL_RELEASED};
 use stats::Stats;
 use std::collections::VecDeque;
 use std::io;

@@ -41,8 +41,9 @@ pub(crate) struct SecurityPolicy {
 
 impl SecurityPolicy {
     pub(crate) fn new(settings: &Settings) -> SecurityPolicy {
-        let (secret, old, has_tls) =
-            (&settings.cluster_secret, &settings.cluster_old_secret, settings.tls.cluster);
+        let secret = &settings.cluster_secret;
+        let old = &settings.cluster_old_secret;
+        let has_tls = settings.tls.cluster;
         let mut secrets = Vec::new();
         // Enable authentication only with a secret or TLS certificates. With neither, anyone could authenticate under
         // any number of node IDs.
@@ -129,10 +130,12 @@ impl LinkRenewal {
         } else {
             return;
         }
-        (self.policy, self.auth) = (policy, settings.cluster_auth);
+        self.policy = policy;
+        self.auth = settings.cluster_auth;
         self.is_settled = false;
         for probes in self.links.values_mut().filter_map(|link| link.probes.as_mut()) {
-            (probes.next_ms, probes.pause_ms) = (now_ms, PROBE_PAUSE_MS.0);
+            probes.next_ms = now_ms;
+            probes.pause_ms = PROBE_PAUSE_MS.0;
         }
     }
 

@@ -4,7 +4,7 @@
 use crate::docs::{Deprecation, Docs, Tip};
 use crate::secrets::SecretArgs;
 use crate::spec::{
-    Acl, ChannelSpec, DatabaseSpec, Flags, Group, KeyFinder, KeyFlags, KeySpec, Spec, KeyFlagsFn,
+    Acl, ChannelSpec, DatabaseSpec, Flags, Group, KeyFinder, KeyFlags, KeyFlagsFn, KeySpec, Spec,
 };
 
 /// A command's declaration. Every row must set [`Row::since`], [`Row::summary`] and [`Row::complexity`].

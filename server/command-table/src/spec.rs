@@ -380,7 +380,11 @@ impl Spec {
 
     /// Calls `f` with the position of each key.
     #[inline]
-    pub fn each_key(&self, argv: Argv<'_>, mut f: impl FnMut(usize, KeyFlags)) -> Result<(), KeySpecMismatch> {
+    pub fn each_key(
+        &self,
+        argv: Argv<'_>,
+        mut f: impl FnMut(usize, KeyFlags),
+    ) -> Result<(), KeySpecMismatch> {
         for spec in self.keys {
             if !spec.flags.contains(KeyFlags::NOT_KEY) && !self.finds_all {
                 spec.each(argv, &mut |pos| f(pos, spec.flags))?;
@@ -503,7 +507,10 @@ mod tests {
         assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion 2 a b x"), Ok(vec![2, 3]));
         assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion 3 a b"), Err(KeySpecMismatch));
         assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion x a b"), Err(KeySpecMismatch));
-        assert_eq!(keys(KeySpec::index(1).keynum(0, 1, 1), "zunion 9223372036854775807 a b"), Err(KeySpecMismatch));
+        assert_eq!(
+            keys(KeySpec::index(1).keynum(0, 1, 1), "zunion 9223372036854775807 a b"),
+            Err(KeySpecMismatch)
+        );
         let streams = KeySpec::keyword("STREAMS", 1).range(-1, 1, 2);
         assert_eq!(keys(streams, "xread count 1 streams a b 0 0"), Ok(vec![4, 5]));
         assert_eq!(keys(streams, "xread count 1"), Ok(vec![]));

@@ -255,7 +255,8 @@ fn registered() -> &'static [RowMetadata] {
 ///
 /// Requires: called before [`table`].
 pub fn register<H: Copy>(families: &[&'static [Row<H>]]) {
-    REGISTERED.get_or_init(|| families.iter().flat_map(|family| family.iter()).map(RowMetadata::of).collect());
+    REGISTERED
+        .get_or_init(|| families.iter().flat_map(|family| family.iter()).map(RowMetadata::of).collect());
 }
 
 /// A `rename-command` directive: the old and new names, in lowercase. An empty new name disables the command.

@@ -31,7 +31,9 @@ pub use exec::usage::CommandSizes;
 pub use exec::writes::{WriteRefusal, check_now as check_writes};
 pub use exec::{Batch, Executor, Invocation, Outcome, Replies, ServerConditions, SpecialAccess};
 pub use metrics::Metrics;
-pub use metrics::declare::{MetricGroup, InfoExposure, Metric, MetricKind, PrometheusExposure, Value, MetricVisitor};
+pub use metrics::declare::{
+    InfoExposure, Metric, MetricGroup, MetricKind, MetricVisitor, PrometheusExposure, Value,
+};
 pub use metrics::values::CallTotals;
 
 use crate::common::type_commands::TypeCommands;

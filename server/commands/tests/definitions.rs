@@ -181,8 +181,10 @@ mod rows {
     fn a_renamed_command_has_only_its_new_name() {
         super::register();
         let long = "x".repeat(SHORT_NAME_MAX + 8);
-        let table =
-            CommandTable::new(ProcessMode::Server, &[("get".into(), long.clone()), ("set".into(), String::new())]);
+        let table = CommandTable::new(
+            ProcessMode::Server,
+            &[("get".into(), long.clone()), ("set".into(), String::new())],
+        );
         assert!(table.find(b"GET").is_none() && table.find(b"set").is_none());
         let get = table.find(long.to_uppercase().as_bytes()).unwrap();
         assert_eq!((get.full_name.as_str(), get.spec.name), ("get", "get"));

@@ -106,7 +106,10 @@ impl ProcessCgroups {
                 let usage = number(self.version.usage_file)?
                     .saturating_sub(self.version.kernel_file.map_or(Some(0), number)?);
                 let caches = self.version.reclaimable.iter().filter_map(|name| stat_field(&stat, name));
-                limited.push(CgroupUsage { limit_bytes, occupied_bytes: caches.fold(usage, u64::saturating_sub) });
+                limited.push(CgroupUsage {
+                    limit_bytes,
+                    occupied_bytes: caches.fold(usage, u64::saturating_sub),
+                });
             }
         }
         let smallest = limited.iter().map(|group| group.limit_bytes).min();

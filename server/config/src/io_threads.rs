@@ -31,7 +31,9 @@ impl SettingType for IoThreadsSetting {
     fn of(value: &Value) -> IoThreadsSetting {
         match value.text() {
             AUTO => IoThreadsSetting { max: (*CORES).min(MAX_IO_THREADS), is_auto: true },
-            number => IoThreadsSetting { max: number.parse().expect("checked when it was set"), is_auto: false },
+            number => {
+                IoThreadsSetting { max: number.parse().expect("checked when it was set"), is_auto: false }
+            }
         }
     }
 }

@@ -33,6 +33,7 @@ mod value;
 mod directive;
 pub mod test_clock;
 
+pub use apply_action::ApplyAction;
 pub use bytes::{bytes_of, path_of, quoted, text_of};
 pub use custom::strerror;
 pub use directive::{Directive, Effect, directives};
@@ -40,7 +41,6 @@ pub use events::EventClasses;
 pub use io_threads::IoThreadsSetting;
 pub use no_failover::NoFailoverMode;
 pub use params::{PARAMS, Settings};
-pub use apply_action::ApplyAction;
 pub use rewrite::{REWRITE_MARKER, replace_file, rewrite, rewritten, rewritten_file};
 pub use search_options::{SEARCH_OPTIONS, search_directive};
 pub use slot_metrics::SlotMetrics;
@@ -49,7 +49,7 @@ pub use types::{
     Access, AppendFsync, BufferLimit, ClusterAuth, DisklessLoad, Endpoint, Identity, LogFormat,
     LogTimestamps, OnPropagationError, OomScore, ReplicationMode, Sanitize, VersionCheck,
 };
-pub use value::{Compatibility, ParamKind, Param, memory as memory_bytes};
+pub use value::{Compatibility, Param, ParamKind, memory as memory_bytes};
 
 use arc_swap::{ArcSwap, Guard};
 use field::{KeywordEnum, SettingType};

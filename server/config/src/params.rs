@@ -18,12 +18,12 @@
 //!
 //! `docs/reference/directives.md` is generated from the rows, so the links in descriptions are relative to that page.
 
+use crate::apply_action::ApplyAction::*;
 use crate::custom;
 use crate::events::EventClasses;
 use crate::field::KeywordEnum;
 use crate::io_threads::{self, IoThreadsSetting};
 use crate::no_failover::NoFailoverMode;
-use crate::apply_action::ApplyAction::*;
 use crate::settings::table;
 use crate::slot_metrics::SlotMetrics;
 use crate::subnet::{self, Subnet};

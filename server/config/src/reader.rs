@@ -1,7 +1,7 @@
 //! Parses redis.conf and its included files into directives. Used by both the server and the command-line tools.
 
-use crate::text_file::{self, SyntaxMistake, Syntax};
-use crate::{PARAMS, REWRITE_MARKER, ParamValues, bytes_of, path_of, strerror, text_of};
+use crate::text_file::{self, Syntax, SyntaxMistake};
+use crate::{PARAMS, ParamValues, REWRITE_MARKER, bytes_of, path_of, strerror, text_of};
 use glob::MatchOptions;
 use protocol::request::split_quoted;
 use std::path::{Path, PathBuf};
@@ -51,8 +51,8 @@ impl Location {
     /// Returns a warning if the line is valid but probably a mistake, for example because of typographic quotes.
     pub fn warning(&self) -> Option<String> {
         let Location::Line { source, number, line } = self else { return None };
-        let pitfall =
-            SyntaxMistake::of(line).filter(|pitfall| *pitfall != SyntaxMistake::Comment && !line.contains(&b'"'))?;
+        let pitfall = SyntaxMistake::of(line)
+            .filter(|pitfall| *pitfall != SyntaxMistake::Comment && !line.contains(&b'"'))?;
         Some(format!("{source}, line {number}: {pitfall}"))
     }
 }

@@ -3,7 +3,7 @@
 use crate::bytes::{bytes_of, quoted, text_of};
 use crate::text_file::{self, Syntax};
 use crate::value::RewriteFormat;
-use crate::{PARAMS, Value, ParamValues, io_threads, row_of};
+use crate::{PARAMS, ParamValues, Value, io_threads, row_of};
 use persistence::storage::{parent_dir, write_atomically};
 use protocol::request::split_quoted;
 use std::collections::HashSet;

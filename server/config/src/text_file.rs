@@ -107,7 +107,8 @@ fn split_further<'a>(text: &'a [u8], syntax: Syntax, has_line_feeds: bool, lines
         match next {
             Some(next) if syntax.may_end(line) && (has_only_returns || syntax.begins_line(next)) => {
                 lines.push(line);
-                (rest, at) = (next, 0);
+                rest = next;
+                at = 0;
             }
             _ => at += 1,
         }

@@ -350,10 +350,12 @@ impl Param {
                 within(n.map_err(|_| "argument couldn't be parsed as an octal number")?, min, max)
             }
             ParamKind::Text => Ok(Value::Text(word.clone().into())),
-            ParamKind::Choice(choices) => match choices.iter().find(|choice| choice.eq_ignore_ascii_case(word)) {
-                Some(choice) => Ok(Value::Text((*choice).into())),
-                None => Err(format!("argument(s) must be one of the following: {}", choices.join(", "))),
-            },
+            ParamKind::Choice(choices) => {
+                match choices.iter().find(|choice| choice.eq_ignore_ascii_case(word)) {
+                    Some(choice) => Ok(Value::Text((*choice).into())),
+                    None => Err(format!("argument(s) must be one of the following: {}", choices.join(", "))),
+                }
+            }
             ParamKind::Custom(_) => unreachable!("handled above"),
         }
     }

@@ -22,7 +22,8 @@ pub use aof::{Aof, RewriteStatus, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
 pub use old_files::{
-    BACKUP_MARK, FileRetention, OldFileTotals, RestoreMarker, marked_old_files, require_data_files, take_marker,
+    BACKUP_MARK, FileRetention, OldFileTotals, RestoreMarker, marked_old_files, require_data_files,
+    take_marker,
 };
 pub use saves::has_data;
 pub use snapshot::{
@@ -61,7 +62,12 @@ impl Disk {
     reader!(snapshots: &Arc<snapshot::SnapshotService>);
     reader!(saves: &saves::SaveState);
 
-    pub fn new(shared: &SharedHandles, data: Arc<Dataset>, scripts: Arc<ScriptingState>, now_ms: i64) -> Disk {
+    pub fn new(
+        shared: &SharedHandles,
+        data: Arc<Dataset>,
+        scripts: Arc<ScriptingState>,
+        now_ms: i64,
+    ) -> Disk {
         let saves = Arc::new(saves::SaveState::new(now_ms));
         let snapshots =
             Arc::new(snapshot::SnapshotService::new(shared, data.clone(), scripts.clone(), saves.clone()));

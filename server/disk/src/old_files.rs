@@ -128,8 +128,8 @@ impl Disk {
     /// would overwrite the preserved copy too.
     pub fn remove_dump_if_kept(&self) {
         let settings = self.config.settings_shared();
-        let (own, kept) =
-            (settings.dir.join(&settings.dbfilename), newest(&settings).join(&settings.dbfilename));
+        let own = settings.dir.join(&settings.dbfilename);
+        let kept = newest(&settings).join(&settings.dbfilename);
         if is_same_file(&own, &kept) {
             // Ignore errors: the next save replaces the file anyway.
             let _ = fs::remove_file(own);

@@ -335,7 +335,8 @@ impl SnapshotService {
             writer.dictionary(dictionary)?;
         }
         libraries.iter().try_for_each(|library| writer.function(&library.body))?;
-        let (keyspace, mut current_db) = (self.data.keyspace(), None);
+        let keyspace = self.data.keyspace();
+        let mut current_db = None;
         let mut write_queue = |is_wanted: &dyn Fn() -> bool, pause: &mut dyn FnMut()| {
             let delay = |keys| delay_keys(&self.config, keys, || is_wanted() && !collector.is_closed());
             collector.drain(keyspace, &mut writer, &mut current_db, delay, pause)

@@ -5,7 +5,8 @@ use crate::{Result, SearchError, SearchService};
 use config::Settings;
 use os::random;
 use search::{
-    Aggregation, Args, Definition, Hits, HybridSearch, NodeOptions, RoundPlan, RowQueue, SourceValue, ResultTable,
+    Aggregation, Args, Definition, Hits, HybridSearch, NodeOptions, ResultTable, RoundPlan, RowQueue,
+    SourceValue,
 };
 use std::cell::Cell;
 use store::IndexAccess;

@@ -4,7 +4,7 @@ use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use os::{Socket, log};
-use peers::{PeerConnection, ConnectOptions, TimeoutPolicy};
+use peers::{ConnectOptions, PeerConnection, TimeoutPolicy};
 use protocol::{Slot, Value};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -46,7 +46,8 @@ impl SearchService {
         let host = node.address.ip.as_str().to_owned();
         let port = node.address.client_port(self.config.settings_shared().tls.replication);
         let name = format!("{host}:{port}");
-        let callee = RemoteNode { searches: self, id: node.id, host, port, routing: self.routing(), deadline };
+        let callee =
+            RemoteNode { searches: self, id: node.id, host, port, routing: self.routing(), deadline };
         let reused = self.idle.take(&name);
         let repeatable = reused.is_some().then(|| command.to_vec());
         PendingCall { socket: callee.send(reused, command), callee, name, repeatable }
@@ -69,7 +70,10 @@ impl TimeoutPolicy for RemoteNode<'_> {
 impl RemoteNode<'_> {
     fn open(&self) -> io::Result<PeerConnection<'_>> {
         let settings = self.searches.config.settings_shared();
-        let route = ConnectOptions { timeout: CONNECT_TIMEOUT, ..ConnectOptions::to_node(&self.host, self.port, &settings) };
+        let route = ConnectOptions {
+            timeout: CONNECT_TIMEOUT,
+            ..ConnectOptions::to_node(&self.host, self.port, &settings)
+        };
         let mut peer = PeerConnection::new(route.connect(&settings, &self.searches.tls, self)?, self);
         let refusal = peer.log_in(&settings)?;
         refusal.map_or(Ok(peer), |_| {

@@ -7,7 +7,7 @@ use os::work_memory::{MemoryCharge, QUEUED};
 use os::{clock, random};
 use parking_lot::Mutex;
 use protocol::ArgVec;
-use search::{Aggregation, CursorOptions, RoundPlan, ResultTable};
+use search::{Aggregation, CursorOptions, ResultTable, RoundPlan};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::LiveIndex;

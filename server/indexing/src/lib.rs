@@ -51,7 +51,7 @@ use os::{Socket, Tls, clock, data_clock};
 use peers::IdleConnections;
 use pool::Pool;
 use protocol::{Reply, Resp};
-use session::{ConnRequest, Gate, Mail, Mailboxes, Session, SharedHandles, CommitTicket};
+use session::{CommitTicket, ConnRequest, Gate, Mail, Mailboxes, Session, SharedHandles};
 use stats::Stats;
 use std::collections::BTreeSet;
 use std::io;
@@ -240,7 +240,9 @@ impl SearchService {
             let data = &searches.data;
             let mut reply = Vec::new();
             let ticket = match job(&searches, &mut reply) {
-                Ok(()) => CommitTicket { confirms_write: writes, ..data.commits().ticket_for_all(data.log()) },
+                Ok(()) => {
+                    CommitTicket { confirms_write: writes, ..data.commits().ticket_for_all(data.log()) }
+                }
                 Err(error) => {
                     let error = error.into();
                     reply.clear();

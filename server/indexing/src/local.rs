@@ -6,11 +6,12 @@ use config::Settings;
 use os::data_clock;
 use protocol::Slot;
 use search::{
-    Args, Definition, Document, Hit, Hits, Index, NodeOptions, Request, SourceValue, Stats, VisibilityFilter, limits,
+    Args, Definition, Document, Hit, Hits, Index, NodeOptions, Request, SourceValue, Stats, VisibilityFilter,
+    limits,
 };
 use session::Session;
 use std::sync::Arc;
-use store::{IndexAccess, LiveIndex, RequiredFields, JournalReader, with_source};
+use store::{IndexAccess, JournalReader, LiveIndex, RequiredFields, with_source};
 
 /// The maximum number of retries when a hit stops matching before its content is read.
 pub(crate) const MAX_RETRIES: usize = 2;
@@ -209,7 +210,11 @@ impl SearchService {
         query: &Query<Q>,
         scope: Option<&KeyScope<'_>>,
         access: IndexAccess,
-        read: impl FnOnce(&Index, VisibilityFilter<'_>, &dyn Fn() -> bool) -> std::result::Result<T, search::Error>,
+        read: impl FnOnce(
+            &Index,
+            VisibilityFilter<'_>,
+            &dyn Fn() -> bool,
+        ) -> std::result::Result<T, search::Error>,
     ) -> Result<T> {
         let matcher = query.patterns.as_deref().map(patterns::matcher);
         let is_visible = |key: &[u8]| {

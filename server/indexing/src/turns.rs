@@ -10,8 +10,8 @@
 //! Earlier Balas releases send a digest in place of the checksum. The two never match, so BEGIN always returns the
 //! whole catalog when one side runs such a release.
 
-use crate::order::{Action, CatalogChange, Vote, Voter};
 use crate::catalog_sync::TIMEOUT_MS;
+use crate::order::{Action, CatalogChange, Vote, Voter};
 use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
@@ -89,8 +89,13 @@ impl SearchService {
         let result = loop {
             let routing = self.routing().ok_or(SearchError::ClusterDown)?;
             let before = self.data.indexes().current();
-            let attempt =
-                ChangeAttempt { searches: self, turn: &mut turn, routing, before, records: Catalog::default() };
+            let attempt = ChangeAttempt {
+                searches: self,
+                turn: &mut turn,
+                routing,
+                before,
+                records: Catalog::default(),
+            };
             let result = attempt.run(|set| {
                 let (edits, made) = edit.take().expect("a turn has one edit")(set)?;
                 value = Some(made);

@@ -20,7 +20,7 @@
 //! reports its work to the `Meter`, so that the host can interrupt a long search.
 
 use crate::heap::strings::compare;
-use crate::meter::{BYTES_PER_STEP, MeteredVec, CHUNK_LEN, Meter};
+use crate::meter::{BYTES_PER_STEP, CHUNK_LEN, Meter, MeteredVec};
 use crate::value::Error;
 use std::ops::Range;
 use std::rc::Rc;
@@ -303,7 +303,11 @@ impl Matcher<'_> {
             Some(&Capture::Closed { start, end }) => {
                 let here = self.subject.get(at..at + end - start).unwrap_or_default();
                 let matches = compare(self.meter, here, &self.subject[start..end])?.is_eq();
-                Ok(if matches { StepResult::Next { at: at + end - start, item: item + 2 } } else { StepResult::Mismatch })
+                Ok(if matches {
+                    StepResult::Next { at: at + end - start, item: item + 2 }
+                } else {
+                    StepResult::Mismatch
+                })
             }
             Some(Capture::Position(_)) => Ok(StepResult::Mismatch),
             Some(Capture::Open { .. }) | None => Err(MatchError::Pattern("invalid capture index")),
@@ -340,7 +344,13 @@ impl Matcher<'_> {
 
     /// Greedily matches `a*` or `a+`. Backtracking cannot move the end of the match before `earliest`, which is `at`
     /// for `a*` and `at + 1` for `a+`. Requires: the byte at offset `at` matches.
-    fn longest(&mut self, at: usize, earliest: usize, item: usize, end: usize) -> Result<StepResult, MatchError> {
+    fn longest(
+        &mut self,
+        at: usize,
+        earliest: usize,
+        item: usize,
+        end: usize,
+    ) -> Result<StepResult, MatchError> {
         let longest = at + 1 + self.run_len(&self.subject[at + 1..], item, end)?;
         if longest > earliest {
             self.push(BacktrackEntry::Fewer { at: longest, earliest, item: end + 1 })?;

@@ -2,8 +2,8 @@
 //! own.
 
 use crate::JobContext;
-use crate::job::{Failure, MigrationDirection, State};
 use crate::backpressure::{Backoff, Throttle};
+use crate::job::{Failure, MigrationDirection, State};
 use cluster_bus::{ReplicaSoftware, TransferStage};
 use store::{SlotDeletion, encode_syncslots};
 

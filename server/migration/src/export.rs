@@ -9,11 +9,11 @@
 //! ```
 
 use crate::JobContext;
+use crate::backpressure::Backoff;
 use crate::job::{Failure, State, log_job};
 use crate::link::{
     BYTES, CATALOG, Link, Message, STORED_BYTES, STORED_VOLATILE_BYTES, TICK_MS, VOLATILE_BYTES,
 };
-use crate::backpressure::Backoff;
 use crate::memory_check::MemorySize;
 use crate::writes::{PIECE_BYTES, PendingWrites};
 use cluster_bus::TransferStage;
@@ -113,7 +113,8 @@ impl JobContext<'_> {
         ])?;
         link.send(Message::Ack)?;
         link.valkey_reader = Some(self.replication.add_valkey_reader());
-        let (log, exclusive) = (self.data.log(), self.gate.enter_exclusive());
+        let log = self.data.log();
+        let exclusive = self.gate.enter_exclusive();
         self.check()?;
         log.activate(exclusive.proof());
         log.forget_db();
@@ -168,8 +169,9 @@ impl Export<'_> {
             self.send_functions();
         }
         cluster.with(|machine, cx| machine.offer_slots(cx, name, has_stock_peer));
-        let is_offered =
-            |export: &Export<'_>| export.task.stage() == Some((TransferStage::Offered, true)) && cluster.is_settled();
+        let is_offered = |export: &Export<'_>| {
+            export.task.stage() == Some((TransferStage::Offered, true)) && cluster.is_settled()
+        };
         self.forward_until(|export| {
             is_offered(export) && export.out.watch.writes.queued_bytes() <= HOLD_LAG_BYTES
         })?;
@@ -331,8 +333,8 @@ impl ExportMonitor<'_> {
     /// Queues new writes from the write log. Returns an error if the export must be aborted.
     fn check(&mut self) -> Result<(), Failure> {
         self.writes.collect()?;
-        let (lag_bytes, limit_bytes) =
-            (self.writes.queued_bytes(), self.task.config.settings().buffer_limits.replica.hard_bytes);
+        let lag_bytes = self.writes.queued_bytes();
+        let limit_bytes = self.task.config.settings().buffer_limits.replica.hard_bytes;
         self.task.job.lag_bytes.store(lag_bytes, Relaxed);
         match () {
             () if limit_bytes > 0 && lag_bytes > limit_bytes => Err(Failure::Other(

@@ -2,9 +2,9 @@
 //! the commands to the replicas and the AOF.
 
 use crate::JobContext;
+use crate::backpressure::{Backoff, Throttle};
 use crate::job::{Failure, State, log_job};
 use crate::link::{Link, Message, TICK_MS, USAGE};
-use crate::backpressure::{Backoff, Throttle};
 use cluster_bus::TransferStage;
 use os::{Socket, clock, log};
 use persistence::aof::wrapped::WrappedCommand;

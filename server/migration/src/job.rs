@@ -1,6 +1,6 @@
 //! The state and statistics of a migration job, as reported to operators. State names and messages match Valkey's.
 
-use cluster_bus::{MigrationId, NodeId, SlotSet, TransferStage, Transfer};
+use cluster_bus::{MigrationId, NodeId, SlotSet, Transfer, TransferStage};
 use os::clock;
 use parking_lot::Mutex;
 use session::reader;

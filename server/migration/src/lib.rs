@@ -23,17 +23,17 @@ mod export;
 pub use import::{ApplyResult, CommandApplier};
 pub use job::{Job, MigrationDirection, State};
 
+use backpressure::Backoff;
 use cluster::Cluster;
-use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, TransferStage, Transfer};
+use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, Transfer, TransferStage};
 use config::{Config, Settings};
 use disk::Disk;
-use save_after_import::SlotGainSaver;
 use job::Failure;
 use os::{Socket, Tls, clock};
 use parking_lot::Mutex;
 use protocol::Slot;
-use backpressure::Backoff;
 use replication::Replication;
+use save_after_import::SlotGainSaver;
 use session::{Gate, SharedHandles};
 use stats::{Stats, ThreadStats};
 use std::collections::VecDeque;
@@ -150,7 +150,10 @@ impl Migrations {
         {
             return Err(CommandError::AlreadyExporting(slot));
         }
-        match self.cluster.with(|machine, cx| machine.begin_transfer(cx, job.transfer(TransferStage::Exporting))) {
+        match self
+            .cluster
+            .with(|machine, cx| machine.begin_transfer(cx, job.transfer(TransferStage::Exporting)))
+        {
             Ok(()) => self.start(&mut jobs, job, |task| task.export()),
             Err(CommandError::EarlierMigration) => {
                 self.start(&mut jobs, job, |task| match task.begin(TransferStage::Exporting) {

@@ -7,7 +7,7 @@ use crate::stream::CommandBuffer;
 use config::strerror;
 use nix::poll::PollFlags;
 use os::{Socket, clock, log};
-use peers::{PeerConnection, ConnectOptions, TimeoutPolicy, is_temporary};
+use peers::{ConnectOptions, PeerConnection, TimeoutPolicy, is_temporary};
 use protocol::number::parse_u64;
 use protocol::{Argv, Module, ModuleSet};
 use std::io::{self, ErrorKind, Write};

@@ -68,7 +68,8 @@ impl CommandBuffer {
                 ParseStep::Nothing { consumed } => (self.start, self.is_taken) = (start + consumed, true),
                 ParseStep::Inline { .. } => return Err(ReplyError::SYNTAX),
                 ParseStep::Command { consumed } => {
-                    (self.start, self.is_taken) = (start + consumed, true);
+                    self.start = start + consumed;
+                    self.is_taken = true;
                     let bytes = &self.bytes[start..self.start];
                     return Ok(Some((Argv::new(bytes, &self.progress.ranges), bytes)));
                 }

@@ -11,7 +11,9 @@ use migration::Migrations;
 use os::{HttpListeners, Listeners, Shutdown, Tls, clock, random};
 use replication::Replication;
 use scripting::ScriptingState;
-use session::{AuditLog, ClientMemory, ConnectionsByAddress, Exclusive, Gate, Mailboxes, Monitors, SharedHandles};
+use session::{
+    AuditLog, ClientMemory, ConnectionsByAddress, Exclusive, Gate, Mailboxes, Monitors, SharedHandles,
+};
 use stats::Stats;
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -72,7 +74,8 @@ impl Server {
             server.searches =
                 Arc::new(SearchService::new(&shared, data.clone(), tls.clone(), server.cluster.clone()));
             server.stalls = StallDetector::new(&shared, data.clone(), disk.clone(), server.cluster.clone());
-            let (disk, replication) = (disk.clone(), replication.clone());
+            let disk = disk.clone();
+            let replication = replication.clone();
             let migrations = Migrations::new(&shared, data.clone(), tls.clone(), disk, replication, cluster);
             server.migrations = Some(Arc::new(migrations));
         }

@@ -11,9 +11,9 @@
 
 mod block_cache;
 
+pub use block_cache::{keep_spare_blocks, recycling};
 pub use platform::ResidentMemory;
 pub use platform::server::resident;
-pub use block_cache::{keep_spare_blocks, recycling};
 
 use crate::work_memory::SEARCHES;
 use crossbeam_utils::CachePadded;

@@ -119,7 +119,8 @@ mod tests {
 
     #[test]
     fn the_template_is_filled_in() {
-        let mut settings = config::Config::new(ParamValues::default(), None).settings_shared().as_ref().clone();
+        let mut settings =
+            config::Config::new(ParamValues::default(), None).settings_shared().as_ref().clone();
         assert_eq!(expand("balas", &settings, "standalone", None), "balas *:6379");
         assert_eq!(expand("balas", &settings, "cluster", None), "balas *:6379 [cluster]");
         settings.proc_title_template = "{port} {tls-port} {config-file}".into();

@@ -16,7 +16,11 @@ pub struct SourceAddresses(Vec<IpAddr>);
 impl SourceAddresses {
     /// Parses a `bind-source-addr` value without using DNS. Returns `None` unless it is empty or an IP address.
     pub fn without_lookup(text: &str) -> Option<SourceAddresses> {
-        if text.is_empty() { Some(SourceAddresses::default()) } else { text.parse().ok().map(|ip| SourceAddresses(vec![ip])) }
+        if text.is_empty() {
+            Some(SourceAddresses::default())
+        } else {
+            text.parse().ok().map(|ip| SourceAddresses(vec![ip]))
+        }
     }
 
     /// Parses a `bind-source-addr` value, and resolves it if it is a host name. May block on DNS.

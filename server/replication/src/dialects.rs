@@ -210,8 +210,11 @@ fn applies(dialect: Dialect, entry: LogEntry<'_>) -> bool {
     // command would abort the other commands too.
     let is_harmless =
         dialect == Dialect::Redis72 && !entry.in_transaction && (is(b"HPEXPIREAT") || is(b"HPERSIST"));
-    let rules =
-        if dialect.fork() == Some(ServerFamily::Valkey) { JsonSemantics::Valkey } else { JsonSemantics::Redis };
+    let rules = if dialect.fork() == Some(ServerFamily::Valkey) {
+        JsonSemantics::Valkey
+    } else {
+        JsonSemantics::Redis
+    };
     json_rules::is_safe_for(rules, entry.argv.name())
         && (if is_harmless { Dialect::Redis74 } else { dialect }).applies(entry.argv.iter())
 }

@@ -181,7 +181,9 @@ impl Replication {
         let State { plan, .. } = &*state;
         if plan.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= clock::steady_ms()) {
             let forced = plan.target.clone().filter(|_| plan.force);
-            return Some(forced.map_or(FailoverAction::TimedOut, |(host, port)| FailoverAction::Force(host, port)));
+            return Some(
+                forced.map_or(FailoverAction::TimedOut, |(host, port)| FailoverAction::Force(host, port)),
+            );
         }
         let end = self.data.log().end();
         let is_synced =

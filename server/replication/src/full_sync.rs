@@ -28,7 +28,7 @@ use os::{Socket, clock, log, random, write_some};
 use parking_lot::Mutex;
 use persistence::Dialect;
 use persistence::storage::TemporaryFile;
-use session::{Exclusive, ReplicaFeed, FeedState, Mail};
+use session::{Exclusive, FeedState, Mail, ReplicaFeed};
 use stats::ThreadStats;
 use std::cell::RefCell;
 use std::fs::File;
@@ -330,7 +330,8 @@ impl Replication {
             true
         });
         if let Some(running) = &mut *self.full_syncs.running.lock() {
-            (running.offset, running.encoding) = (Some(offset), encoding);
+            running.offset = Some(offset);
+            running.encoding = encoding;
         }
         if group.is_empty() { Err(io::Error::other("the replicas are gone")) } else { result }
     }
@@ -480,8 +481,10 @@ struct ReceivingReplica {
 impl FanoutWriter<'_> {
     fn new(replication: &Arc<Replication>, group: Vec<WaitingReplica>) -> FanoutWriter<'_> {
         let now = clock::monotonic();
-        let receivers =
-            group.into_iter().map(|replica| ReceivingReplica { replica, sent: 0, last_progress: now }).collect();
+        let receivers = group
+            .into_iter()
+            .map(|replica| ReceivingReplica { replica, sent: 0, last_progress: now })
+            .collect();
         FanoutWriter { replication, receivers }
     }
 

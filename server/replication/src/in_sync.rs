@@ -9,7 +9,7 @@
 //! In a cluster, the bus state machine decides which replicas to wait for. A standalone master decides by itself.
 
 use crate::Replication;
-use cluster_bus::{ReplicaRoster, ReviewContext, RosterChange, ReplicaObservation};
+use cluster_bus::{ReplicaObservation, ReplicaRoster, ReviewContext, RosterChange};
 use config::ReplicationMode;
 use os::{clock, log};
 use parking_lot::Mutex;

@@ -57,8 +57,8 @@ pub use json_marks::{READS_JSON_MARKS, ValkeyReaderGuard};
 pub use log_entries::{EntryKind, LogEntry, all_entries};
 pub use master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17};
 pub use replica::{Replica, replica_label};
-pub use target::Master;
 pub use sentinel_monitoring::SentinelMonitoring;
+pub use target::Master;
 
 use arc_swap::ArcSwap;
 use config::{Config, Settings};
@@ -67,7 +67,7 @@ use disk::Disk;
 use os::{Tls, clock, log};
 use parking_lot::{Condvar, Mutex};
 use protocol::{Reply, ReplyError};
-use session::{Conn, ReplicaFeed, Gate, Mail, Mailboxes, SharedHandles, reader};
+use session::{Conn, Gate, Mail, Mailboxes, ReplicaFeed, SharedHandles, reader};
 use stats::{Stats, ThreadStats};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -341,7 +341,12 @@ impl LinkAttempt<'_> {
     }
 
     /// Gives the connection to IO thread 0, which applies the stream.
-    fn hand_over(&self, wire: PeerConnection<'_>, mut leftover: Vec<u8>, writer: JsonWriteOrigin) -> io::Result<()> {
+    fn hand_over(
+        &self,
+        wire: PeerConnection<'_>,
+        mut leftover: Vec<u8>,
+        writer: JsonWriteOrigin,
+    ) -> io::Result<()> {
         let replication = self.replication;
         let Master { host, port, .. } = &self.master;
         let (socket, unread) = wire.into_parts();
@@ -357,7 +362,8 @@ impl LinkAttempt<'_> {
         let mut target = self.lock_target()?;
         assert!(replication.is_replica(), "a master gets a link to a master");
         assert!(replication.is_link(0), "a second link could change the dataset");
-        (target.has_moved, target.consent) = (false, SyncConsent::Unasked);
+        target.has_moved = false;
+        target.consent = SyncConsent::Unasked;
         replication.master_io_ms.store(clock::steady_ms(), Ordering::Relaxed);
         replication.link.store(id, Ordering::Relaxed);
         replication.link_state.store(LinkState::Up);

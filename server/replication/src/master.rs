@@ -5,7 +5,7 @@ use crate::replica::{Replica, ReplicaState, STOP_MARK, announced_ip, replica_lab
 use crate::{Replication, SentinelMonitoring};
 use disk::Recipient;
 use os::{Socket, clock, log};
-use session::{Conn, ConnRequest, ReplicaFeed, FeedState, Mail, ReplicaHandshake};
+use session::{Conn, ConnRequest, FeedState, Mail, ReplicaFeed, ReplicaHandshake};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use threads::ExclusiveProof;

@@ -57,7 +57,11 @@ impl<R: Read> Read for PrefixHookReader<'_, R> {
     }
 }
 
-pub(crate) fn receive_exactly(wire: &mut PeerConnection<'_>, file: &mut TemporaryFile, len: u64) -> io::Result<u64> {
+pub(crate) fn receive_exactly(
+    wire: &mut PeerConnection<'_>,
+    file: &mut TemporaryFile,
+    len: u64,
+) -> io::Result<u64> {
     let mut left = len;
     while left > 0 {
         let bytes = peek(wire)?;
@@ -71,7 +75,11 @@ pub(crate) fn receive_exactly(wire: &mut PeerConnection<'_>, file: &mut Temporar
 
 /// Copies the snapshot to `file`, up to the EOF marker, and returns its size in bytes. Any bytes after the marker stay
 /// in the reader.
-pub(crate) fn receive_until(wire: &mut PeerConnection<'_>, file: &mut TemporaryFile, mark: &[u8]) -> io::Result<u64> {
+pub(crate) fn receive_until(
+    wire: &mut PeerConnection<'_>,
+    file: &mut TemporaryFile,
+    mark: &[u8],
+) -> io::Result<u64> {
     let mut window = Vec::with_capacity(128 * 1024);
     let mut written = 0;
     loop {

@@ -222,7 +222,8 @@ mod tests {
                 is_member: has("member"),
                 has_keys_of_shard: has("keys"),
             };
-            let masters = [DatasetComparison::HasAllWrites, DatasetComparison::LacksWrites, DatasetComparison::Unknown];
+            let masters =
+                [DatasetComparison::HasAllWrites, DatasetComparison::LacksWrites, DatasetComparison::Unknown];
             assert_eq!(masters.map(|master| before(master).reason_to_keep()), expected, "{facts}");
         }
     }

@@ -152,7 +152,9 @@ impl RestartRecorder {
     /// Records that an operator has declared the dataset authoritative. `changes` is its current change count.
     pub(crate) fn note_chosen(&self, changes: u64) {
         let mut notes = self.notes.lock();
-        (notes.changes, notes.is_complete, notes.blank_until) = (changes, true, None);
+        notes.changes = changes;
+        notes.is_complete = true;
+        notes.blank_until = None;
         self.notify();
     }
 
@@ -244,7 +246,8 @@ impl Replication {
         let is_intact = last.is_intact && restart.is_complete && is_own;
         self.begin_role(proof, self.is_replica());
         if marker.is_some() {
-            (restart.lineage.start, restart.is_provisional) = (FileOrigin::Restored, false);
+            restart.lineage.start = FileOrigin::Restored;
+            restart.is_provisional = false;
         } else if self.is_replica() && restart.lineage.start != FileOrigin::Restored {
             restart.lineage.start = FileOrigin::Own;
         }
@@ -277,8 +280,8 @@ impl Replication {
             // If this node may have lost data, wait for the master that it replaced, which may still have that data.
             // Waiting is pointless in a shard without persistence, where that master lost its data when it exited.
             let awaits_predecessor = may_lack_data && settings.cluster_enabled && !last.is_cache;
-            (target.source, target.served_ms) =
-                (last.source.clone().filter(|_| awaits_predecessor), last.served_ms);
+            target.source = last.source.clone().filter(|_| awaits_predecessor);
+            target.served_ms = last.served_ms;
             target.promoted_at = last.promoted_at;
             // If this node won an election but crashed before serving, keep it eligible for another election, in case
             // its old master has been reelected.
@@ -296,12 +299,14 @@ impl Replication {
             // Under Sentinel, prefer the configured master to the recorded one: a script may have updated the
             // configuration after the Sentinels chose a new master.
             let named = target.master.as_ref().filter(|_| last.rules.is_some()).map(|master| master.name());
-            (target.source, target.served_ms) = (named.or(last.source.clone()), last.served_ms);
+            target.source = named.or(last.source.clone());
+            target.served_ms = last.served_ms;
         }
         drop(target);
         let changes = self.data.changes();
         let mut notes = self.recorder.notes.lock();
-        (notes.changes, notes.is_complete) = (changes, restart.is_complete);
+        notes.changes = changes;
+        notes.is_complete = restart.is_complete;
         notes.loaded_ms = Some(clock::steady_ms());
         // Check the files for signs of earlier data. Without a record, they are the only evidence that the dataset is
         // not blank.
@@ -393,7 +398,8 @@ impl Replication {
     pub fn note_serving(&self, _: ExclusiveProof<'_>) {
         let changes = self.awaits_replicas().then(|| self.data.changes());
         let notes = &mut *self.recorder.notes.lock();
-        (notes.changes, notes.has_served) = (changes.unwrap_or(notes.changes), true);
+        notes.changes = changes.unwrap_or(notes.changes);
+        notes.has_served = true;
     }
 
     /// Whether the other masters or the Sentinels let this node accept writes.
@@ -552,10 +558,12 @@ impl Replication {
         let mut target = self.target.lock();
         let has_lease = self.data.holds().is_deferred(HoldOwner::Lease);
         if self.data.history().is_shared() && has_lease {
-            (target.served_ms, target.linked_ms) = (Some(clock::stable_wall_ms()), None);
+            target.served_ms = Some(clock::stable_wall_ms());
+            target.linked_ms = None;
         }
         if !may_lack_data && clock::steady_ms() >= target.predecessor_until_ms {
-            (target.source, target.promoted_at) = (None, 0);
+            target.source = None;
+            target.promoted_at = 0;
         }
     }
 
@@ -583,8 +591,8 @@ impl Replication {
         let overruled = target.overruled.clone();
         drop(target);
         let notes = self.recorder.notes.lock();
-        let (empty_at, sync_file) =
-            (notes.empty.as_ref().map(|(point, _)| point.clone()), notes.sync_file.clone());
+        let empty_at = notes.empty.as_ref().map(|(point, _)| point.clone());
+        let sync_file = notes.sync_file.clone();
         let has_persistent_peer = notes.has_persistent_peer.unwrap_or(!self.recorder.last.is_cache);
         let replicas = if self.watched.is_some() { notes.replicas.clone() } else { Vec::new() };
         drop(notes);
@@ -640,7 +648,8 @@ impl Replication {
             && !self.recorder.misses_replica()
             && self.replica_count() <= ADDRESSES_MAX
         {
-            (record.replicas, record.has_final_replicas) = (self.replica_addresses(), true);
+            record.replicas = self.replica_addresses();
+            record.has_final_replicas = true;
         }
         record.is_intact |= is_saved && self.in_sync.is_intact.load(Ordering::Relaxed);
         if is_saved && settings.appendonly {

@@ -16,7 +16,7 @@
 
 use crate::link::announce_address;
 use crate::{Replication, SentinelMonitoring};
-use peers::{PeerConnection, ConnectOptions};
+use peers::{ConnectOptions, PeerConnection};
 use sentinel::Address;
 use std::io;
 use std::sync::Arc;
@@ -62,8 +62,8 @@ impl Replication {
             return Ok(());
         }
         let settings = self.settings();
-        let socket =
-            ConnectOptions::to_node(&peer.host, peer.port, &settings).connect(&settings, &self.tls, &TIMEOUT)?;
+        let socket = ConnectOptions::to_node(&peer.host, peer.port, &settings)
+            .connect(&settings, &self.tls, &TIMEOUT)?;
         let mut wire = PeerConnection::new(socket, &TIMEOUT);
         if wire.log_in(&settings)?.is_none() {
             announce_address(&mut wire, &settings)?;

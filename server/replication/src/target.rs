@@ -6,7 +6,7 @@ use crate::recorder::LoadedFiles;
 use crate::recovery::RecoveryState;
 use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
-use cluster_bus::{DatasetOrigin, FailoverTiming, FailoverStats, MasterLinkState};
+use cluster_bus::{DatasetOrigin, FailoverStats, FailoverTiming, MasterLinkState};
 use os::{clock, log};
 use sentinel::Address;
 use session::{Conn, ExclusiveAccess};
@@ -155,7 +155,10 @@ impl ReplicationTarget {
     pub(crate) fn synced(&mut self, master: &Master) {
         self.source = self.master.is_some().then(|| master.name());
         (self.was_master, self.loaded) = (false, LoadedFiles::default());
-        (self.served_ms, self.linked_ms, self.has_kept_files, self.failure) = (None, None, false, None);
+        self.served_ms = None;
+        self.linked_ms = None;
+        self.has_kept_files = false;
+        self.failure = None;
     }
 
     /// Returns how long the next full sync must wait after a failure.
@@ -422,7 +425,8 @@ impl Replication {
         self.data.history().mark_provisional(has_data);
         self.recorder.note_incomplete();
         let mut target = self.target.lock();
-        (target.source, target.loaded.as_master) = (None, has_data);
+        target.source = None;
+        target.loaded.as_master = has_data;
     }
 
     /// Marks this master's dataset as authoritative at an operator's request, so that no other node in the shard

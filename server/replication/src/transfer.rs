@@ -267,7 +267,9 @@ impl LinkAttempt<'_> {
         data.forget_history(exclusive.proof());
         forget_offsets(exclusive, 0);
         let mut target = replication.target.lock();
-        (target.source, target.was_in_sync, target.consent) = (None, false, SyncConsent::Unasked);
+        target.source = None;
+        target.was_in_sync = false;
+        target.consent = SyncConsent::Unasked;
         replication.ever_synced.store(false, Ordering::Relaxed);
         sole
     }
@@ -351,7 +353,8 @@ impl LinkAttempt<'_> {
 
     pub(crate) fn report_lost_indexes(&self, sync: &FullSync) {
         let set = self.replication.data.indexes().current();
-        for (name, _) in sync.own_indexes.iter(RecordKind::Index).filter(|(name, _)| set.get(name).is_none()) {
+        for (name, _) in sync.own_indexes.iter(RecordKind::Index).filter(|(name, _)| set.get(name).is_none())
+        {
             let name = String::from_utf8_lossy(name);
             log::warning(&format!(
                 "The full synchronization has removed the search index '{}'",

@@ -2,7 +2,7 @@
 
 use crate::attempt::LinkAttempt;
 use parking_lot::Mutex;
-use peers::{PeerConnection, ConnectOptions, TimeoutPolicy};
+use peers::{ConnectOptions, PeerConnection, TimeoutPolicy};
 use std::io::{self, Write};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;

@@ -421,7 +421,8 @@ impl Conf {
             ("config-epoch", [master, epoch]) => {
                 let epoch = epoch_of(epoch);
                 let master = self.master(master)?;
-                (master.config_epoch, master.is_saved) = (epoch, true);
+                master.config_epoch = epoch;
+                master.is_saved = true;
                 self.current_epoch = self.current_epoch.max(epoch);
             }
             ("leader-epoch", [master, epoch]) => self.master(master)?.leader_epoch = epoch_of(epoch),

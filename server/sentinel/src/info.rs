@@ -96,7 +96,9 @@ impl Info {
                 "slave_repl_offset" => info.replica_offset = value.parse().ok(),
                 "replica_announced" => info.replica_announced = Some(value != "0"),
                 _ if is_numbered(field, "slave") => info.replicas.extend(replica_address(value)),
-                _ if is_numbered(field, "db") => info.has_keys |= NameValueList(value).text("keys") != Some("0"),
+                _ if is_numbered(field, "db") => {
+                    info.has_keys |= NameValueList(value).text("keys") != Some("0")
+                }
                 _ => {}
             }
         }

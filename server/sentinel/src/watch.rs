@@ -253,7 +253,8 @@ impl SentinelWatch {
     /// Records that REPLICAOF has set the role, which ends any hold.
     pub fn role_was_set(&mut self) {
         if self.phase != Phase::Loading {
-            (self.phase, self.has_new_evidence) = (Phase::Settled, false);
+            self.phase = Phase::Settled;
+            self.has_new_evidence = false;
             self.named_by.clear();
         }
     }
@@ -493,8 +494,11 @@ impl SentinelWatch {
 
     /// Returns why this server is holding writes, if it is.
     pub fn restart_wait(&self, now_ms: i64) -> Option<RestartWaitReason> {
-        let wait =
-            if self.awaited_replicas(now_ms) > 0 { RestartWaitReason::Successor } else { RestartWaitReason::Sentinels };
+        let wait = if self.awaited_replicas(now_ms) > 0 {
+            RestartWaitReason::Successor
+        } else {
+            RestartWaitReason::Sentinels
+        };
         (now_ms < self.holds_until_ms()).then_some(wait)
     }
 

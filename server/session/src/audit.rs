@@ -139,7 +139,8 @@ impl AuditLog {
     /// Records that a client has authenticated as `user`, or has tried to.
     pub fn login(&self, acl: &Acl, session: &Session, argv: Argv<'_>, user: &[u8], is_ok: bool) {
         self.record(|| {
-            let event = EventBuilder::of_client("login", session, user).field("command", vec![text(argv.name())]);
+            let event =
+                EventBuilder::of_client("login", session, user).field("command", vec![text(argv.name())]);
             if is_ok {
                 return event.field("result", "ok");
             }
@@ -175,7 +176,8 @@ impl AuditLog {
         (command, argv): (&Command, Argv<'_>),
         result: &Result<(), ReplyError>,
     ) {
-        let event = EventBuilder::of_client("command", session, user).field("command", shown_args(command, argv));
+        let event =
+            EventBuilder::of_client("command", session, user).field("command", shown_args(command, argv));
         let event = match result {
             Ok(()) => event.field("result", "ok"),
             // The error message might echo a password, so log only its code.

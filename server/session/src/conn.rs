@@ -12,7 +12,7 @@ pub use waiting::WaitState;
 use crate::large_arguments::LargeInput;
 use crate::master_link::MasterLink;
 use crate::uncommitted::UncommittedOutput;
-use crate::{AddressPermit, ReplicaFeed, OutputBuffer, Session, SessionFlags};
+use crate::{AddressPermit, OutputBuffer, ReplicaFeed, Session, SessionFlags};
 use os::Socket;
 use protocol::link::CloseKind;
 use protocol::request::RequestParser;

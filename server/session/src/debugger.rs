@@ -123,7 +123,8 @@ impl Debugger {
         }
         let reason =
             self.stop_reason.take().unwrap_or(if at_breakpoint { "break point" } else { "step over" });
-        (self.is_stepping, self.running_since) = (false, None);
+        self.is_stepping = false;
+        self.running_since = None;
         self.log(&format!("* Stopped at {line}, stop reason = {reason}"));
         self.log_source(line);
         self.send();

@@ -84,7 +84,8 @@ impl ReplicaFeed {
     pub fn start_snapshot(&self, cursor: Cursor, state: FeedState) {
         let mut stream = self.stream.lock();
         if stream.state != FeedState::Closed {
-            (stream.cursor, stream.state) = (Some(cursor), state);
+            stream.cursor = Some(cursor);
+            stream.state = state;
         }
     }
 

@@ -11,7 +11,7 @@
 
 use keyspace::SharedObject;
 use keyspace::object::Object;
-use protocol::args::{LargeArgumentSource, ArgRange, large_range};
+use protocol::args::{ArgRange, LargeArgumentSource, large_range};
 use rustix::buffer::spare_capacity;
 use std::io;
 use std::os::fd::AsFd;

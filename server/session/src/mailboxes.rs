@@ -201,7 +201,8 @@ impl MoveGuard<'_> {
     /// Assigns a connection to thread `to`, and notifies that thread.
     pub fn assign(&mut self, conn: &mut Conn, to: usize) {
         let client = conn.session.id;
-        (conn.session.thread, conn.has_moved) = (to, true);
+        conn.session.thread = to;
+        conn.has_moved = true;
         self.moved.insert(client, to);
         self.targets.insert(client, to);
         self.mailboxes.post_to(to, Mail::Arrived { client });

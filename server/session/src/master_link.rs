@@ -74,7 +74,8 @@ impl MasterLink {
         } else if stored <= MULTI_AND_EXEC {
             log.append_transient(&self.held);
         } else {
-            let parts = self.unstored.iter().map(|range| (range.clone(), RangeHandling::For(Audience::Replicas)));
+            let parts =
+                self.unstored.iter().map(|range| (range.clone(), RangeHandling::For(Audience::Replicas)));
             log.append_stream_parts(&self.held, parts);
         }
         self.unstored.clear();

@@ -282,9 +282,11 @@ impl OutputBuffer {
         self.close_tail();
         let capacity = DECODED_BYTES + keyspace::compression::LENGTHS.end() - 1;
         let _charge = QUEUED.charge(capacity);
-        let (mut buffer, mut written) = (Vec::with_capacity(capacity), 0);
+        let mut buffer = Vec::with_capacity(capacity);
+        let mut written = 0;
         while !self.is_empty() && written < max_bytes {
-            let (mut pieces, mut skipped) = (self.pieces.iter(), self.sent);
+            let mut pieces = self.pieces.iter();
+            let mut skipped = self.sent;
             buffer.clear();
             while buffer.len() < DECODED_BYTES
                 && let Some(piece) = pieces.next()

@@ -7,8 +7,8 @@ mod interests;
 pub use command_end::ReplyMode;
 
 use crate::{
-    BlockedOn, ConnRequest, Debugger, MultiState, Receipt, ReplicaHandshake, SharedString, Subscriptions, CommitTicket,
-    TrackingOptions,
+    BlockedOn, CommitTicket, ConnRequest, Debugger, MultiState, Receipt, ReplicaHandshake, SharedString,
+    Subscriptions, TrackingOptions,
 };
 use acl::{Acl, User, UserConnectionGuard};
 use command_table::{Command, DbSlot};
@@ -296,7 +296,8 @@ impl Session {
             | SessionFlags::FOLLOWS_REDIRECTS
             | SessionFlags::PEEKS
             | SessionFlags::IMPORT_SOURCE;
-        (self.multi, self.resp) = (None, Resp::V2);
+        self.multi = None;
+        self.resp = Resp::V2;
         self.name.clear();
         self.monitoring_token = None;
         self.log_out(acl);

@@ -92,19 +92,27 @@ impl WaitCondition {
     /// Whether the client's IO thread must poll for the end of the wait.
     pub fn is_polled(&self) -> bool {
         self.repeats_command() && !self.is_for_search()
-            || matches!(self, WaitCondition::Replicas { .. } | WaitCondition::Snapshot { .. } | WaitCondition::Answered)
+            || matches!(
+                self,
+                WaitCondition::Replicas { .. } | WaitCondition::Snapshot { .. } | WaitCondition::Answered
+            )
     }
 
     /// Whether the wait is part of a running command, as opposed to a pause between commands.
     pub fn is_inside_command(&self) -> bool {
-        !self.repeats_command() && !matches!(self, WaitCondition::Delayed | WaitCondition::LoginFailed | WaitCondition::Indexing)
+        !self.repeats_command()
+            && !matches!(self, WaitCondition::Delayed | WaitCondition::LoginFailed | WaitCondition::Indexing)
     }
 
     /// Whether reading from the client's socket is suspended during the wait.
     pub fn stops_reading(&self) -> bool {
         matches!(
             self,
-            WaitCondition::Delayed | WaitCondition::LoginFailed | WaitCondition::Indexing | WaitCondition::HandedOver | WaitCondition::Compression
+            WaitCondition::Delayed
+                | WaitCondition::LoginFailed
+                | WaitCondition::Indexing
+                | WaitCondition::HandedOver
+                | WaitCondition::Compression
         )
     }
 }

@@ -76,7 +76,11 @@ mod tests {
     use super::*;
 
     fn reading(steady_ms: i64, commands: u64) -> LoadSample {
-        LoadSample { steady_ms, traffic: TrafficCounters { commands, ..TrafficCounters::default() }, ..LoadSample::default() }
+        LoadSample {
+            steady_ms,
+            traffic: TrafficCounters { commands, ..TrafficCounters::default() },
+            ..LoadSample::default()
+        }
     }
 
     #[test]

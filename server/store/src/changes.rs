@@ -39,7 +39,12 @@ impl Dataset {
     }
 
     /// Reports a change to all observers, which add their messages to `effects`.
-    pub(crate) fn record_change(&self, slot: &mut SlotGuard<'_>, change: KeyspaceChange<'_>, effects: &mut Effects) {
+    pub(crate) fn record_change(
+        &self,
+        slot: &mut SlotGuard<'_>,
+        change: KeyspaceChange<'_>,
+        effects: &mut Effects,
+    ) {
         let db = slot.db_index();
         match change {
             KeyspaceChange::Key(_, ChangeKind::Quiet) => {}
@@ -69,7 +74,9 @@ impl Dataset {
             KeyspaceChange::Emptying | KeyspaceChange::Filled { .. } => {
                 let Some(side) = slot.side() else { return };
                 let is_changed = |(key, _): &(&[u8], _)| match change {
-                    KeyspaceChange::Filled { now_ms } => slot.get(key).is_some_and(|entry| !entry.is_expired(now_ms)),
+                    KeyspaceChange::Filled { now_ms } => {
+                        slot.get(key).is_some_and(|entry| !entry.is_expired(now_ms))
+                    }
                     _ => slot.get(key).is_some(),
                 };
                 for (key, _) in side.watched.iter().filter(is_changed) {

@@ -8,7 +8,7 @@ use crate::memory_policy::{DefragAssist, DefragPace, URGENT_PERCENT};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::Keyspace;
-use keyspace::defrag::{DefragCounts, DefragPass, SparsePagePredicate, PassStatus};
+use keyspace::defrag::{DefragCounts, DefragPass, PassStatus, SparsePagePredicate};
 use os::{clock, memory};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -83,7 +83,8 @@ impl Defrag {
 
     /// Continues the pass for a short time.
     pub fn step(&self, keyspace: &Keyspace, settings: &Settings) -> PassStatus {
-        let is_sparse: SparsePagePredicate = if settings.defrag_always { |_| true } else { memory::is_in_sparse_page };
+        let is_sparse: SparsePagePredicate =
+            if settings.defrag_always { |_| true } else { memory::is_in_sparse_page };
         let blocks = settings.defrag_step_blocks.min(MAX_STEP_BLOCKS);
         let mut tally = DefragCounts::default();
         let mut pass = self.pass.lock();
@@ -108,8 +109,8 @@ impl Defrag {
     #[inline(never)]
     pub(crate) fn help(&self, removed_keys: usize, keyspace: &Keyspace, settings: &Settings) {
         let help = *self.help.lock();
-        let (visits, at_most) =
-            (removed_keys * help.visits_per_eviction, Duration::from_millis(help.at_most_ms));
+        let visits = removed_keys * help.visits_per_eviction;
+        let at_most = Duration::from_millis(help.at_most_ms);
         if visits == 0 || self.debt.fetch_add(visits, Relaxed) + visits <= MAX_DEBT {
             return;
         }

@@ -106,7 +106,11 @@ impl Effects {
     #[inline]
     pub fn begin(&mut self, logged: bool) {
         debug_assert!(self.stream.is_empty() && self.deliveries.is_empty() && self.ready.is_empty());
-        (self.dirty, self.hits, self.misses, self.expired, self.appended_bytes) = (0, 0, 0, 0, 0);
+        self.dirty = 0;
+        self.hits = 0;
+        self.misses = 0;
+        self.expired = 0;
+        self.appended_bytes = 0;
         self.logged = logged;
         self.rewritten = false;
     }
@@ -433,8 +437,11 @@ impl Effects {
     #[cold]
     fn append_parts(&mut self, log: &WriteLog, databases: (usize, usize), commands: usize) -> u64 {
         self.follow_up = 0..0;
-        let unstored =
-            self.parts.iter().filter(|(_, part)| matches!(part, RangeHandling::For(Audience::Replicas))).count();
+        let unstored = self
+            .parts
+            .iter()
+            .filter(|(_, part)| matches!(part, RangeHandling::For(Audience::Replicas)))
+            .count();
         let audience = if unstored == commands { Audience::Replicas } else { Audience::All };
         log.append_parts(databases, (commands != 1).then_some(audience), &self.stream, self.parts.drain(..))
     }

@@ -57,7 +57,7 @@ pub use history::{History, Position, StartupFiles};
 pub use imports::{SlotImports, encode_syncslots};
 pub use index_feed::{IndexAccess, RequiredFields, with_source};
 pub use indexes::{
-    IndexContents, IndexProgress, IndexSet, LiveIndex, JournalReader, nanos_charged_to_writers, stale_mark,
+    IndexContents, IndexProgress, IndexSet, JournalReader, LiveIndex, nanos_charged_to_writers, stale_mark,
 };
 pub use keys::{ChangedFields, Keys, LookupRules, SlotBusy, SlotGuards, VisibleHash, lock_slot};
 pub use limits::MemoryLimits;
@@ -72,7 +72,7 @@ pub use waiters::{Waiters, error_reply, timeout_reply};
 
 use config::{Config, Settings};
 use keyspace::{Keyspace, PartitionLayout};
-use session::{Gate, PauseHolds, Mailboxes, PauseScope, Session, SharedHandles, reader};
+use session::{Gate, Mailboxes, PauseHolds, PauseScope, Session, SharedHandles, reader};
 use stats::Stats;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

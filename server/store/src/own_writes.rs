@@ -11,7 +11,7 @@ use crate::effects::Effects;
 use crate::tracking::Invalidations;
 use keyspace::SlotGuard;
 use protocol::Slot;
-use session::{Mail, CommitTicket};
+use session::{CommitTicket, Mail};
 use threads::SoleAccess;
 
 impl Dataset {

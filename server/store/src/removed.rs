@@ -57,7 +57,8 @@ impl SlotDeletion {
         }
         self.db = slot.db_index();
         if slot.is_empty() {
-            (self.db, self.cursor) = (self.db + 1, 0);
+            self.db = self.db + 1;
+            self.cursor = 0;
         }
     }
 }
@@ -224,8 +225,9 @@ impl Dataset {
             deletion.take_some(slot, garbage);
             let keys = || garbage[start..].iter().map(Entry::key);
             if self.is_observed(slot) {
-                keys()
-                    .for_each(|key| self.record_change(slot, KeyspaceChange::Key(key, ChangeKind::Removed), effects));
+                keys().for_each(|key| {
+                    self.record_change(slot, KeyspaceChange::Key(key, ChangeKind::Removed), effects)
+                });
             }
             if effects.logged && garbage.len() > start {
                 effects.also(db.index(), &Vec::from_iter([&b"UNLINK"[..]].into_iter().chain(keys())));

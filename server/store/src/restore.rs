@@ -93,7 +93,8 @@ impl Restore {
     /// Replaces the restore state with the note from a loaded dataset.
     pub fn replace(&self, note: Option<Vec<u8>>) {
         let mut inner = self.inner.lock();
-        (inner.note, inner.unsaved) = (note, None);
+        inner.note = note;
+        inner.unsaved = None;
     }
 
     /// Removes the note, and returns whether there was one. Releases the claim for all clients except `client`.

@@ -18,11 +18,11 @@ mod batch_clocks;
 mod loading;
 
 pub use batch_clocks::BatchClocks;
-pub use wake_signal::WakeSignal;
 pub use gate::{Exclusive, ExclusiveProof, Gate, ProvesExclusive};
 pub use loading::{LoadState, LoadingMode, SoleAccess};
 pub use mailbox::Mailbox;
 pub use ordered::{ComponentMutex, OrderedGuard};
+pub use wake_signal::WakeSignal;
 
 /// The maximum value of `io-threads`.
 pub const MAX_IO_THREADS: usize = 128;

@@ -326,7 +326,8 @@ impl Extensions {
                 };
             }
             ParsedExtension::BasicConstraints(basic) => {
-                (self.is_authority, self.path_length) = (Some(basic.ca), basic.path_len_constraint);
+                self.is_authority = Some(basic.ca);
+                self.path_length = basic.path_len_constraint;
             }
             ParsedExtension::ExtendedKeyUsage(usage) => self.purposes = Some(purposes(usage)),
             ParsedExtension::SubjectAlternativeName(names) => {

@@ -127,7 +127,8 @@ impl TrustStore {
                 if issuer.is_self_signed() || issuer.stored_trust(purpose).is_some() {
                     return Ok(chain);
                 }
-                (last, is_trusted) = (issuer, true);
+                last = issuer;
+                is_trusted = true;
             } else if is_trusted {
                 return Err(refusal(last, RejectionReason::NoRoot));
             } else {

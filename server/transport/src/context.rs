@@ -3,8 +3,8 @@
 use crate::certificate::{Certificate, Purpose};
 use crate::chain::TrustStore;
 use crate::error::TlsError;
-use crate::host_verification::{ExpectedName, ServerCheck};
 use crate::files::{self, FileStamp};
+use crate::host_verification::{ExpectedName, ServerCheck};
 use crate::peers::{CertificateSummary, PeerVerifier};
 use crate::resumption::SessionTicketer;
 use crate::signatures::{PublicKey, SCHEMES, Scheme};
@@ -213,7 +213,10 @@ fn trusted_certificates(
     Ok(trusted)
 }
 
-fn chosen_groups(list: &str, warnings: &mut Vec<TlsError>) -> Result<key_exchange::KeyExchangeGroups, TlsError> {
+fn chosen_groups(
+    list: &str,
+    warnings: &mut Vec<TlsError>,
+) -> Result<key_exchange::KeyExchangeGroups, TlsError> {
     let (groups, unsupported) = key_exchange::parse(list);
     let fault = |reason: &str| TlsError::value("tls-groups", list, reason);
     if groups.is_empty() {
@@ -229,9 +232,12 @@ struct CertDirectiveNames {
     key: &'static str,
 }
 
-const SERVER_FILES: CertDirectiveNames = CertDirectiveNames { certificate: "tls-cert-file", key: "tls-key-file" };
-const ALT_FILES: CertDirectiveNames = CertDirectiveNames { certificate: "tls-alt-cert-file", key: "tls-alt-key-file" };
-const CLIENT_FILES: CertDirectiveNames = CertDirectiveNames { certificate: "tls-client-cert-file", key: "tls-client-key-file" };
+const SERVER_FILES: CertDirectiveNames =
+    CertDirectiveNames { certificate: "tls-cert-file", key: "tls-key-file" };
+const ALT_FILES: CertDirectiveNames =
+    CertDirectiveNames { certificate: "tls-alt-cert-file", key: "tls-alt-key-file" };
+const CLIENT_FILES: CertDirectiveNames =
+    CertDirectiveNames { certificate: "tls-client-cert-file", key: "tls-client-key-file" };
 
 /// A server's certificates. The alternative is for clients that do not support the primary certificate's key type.
 #[derive(Debug)]

@@ -41,7 +41,10 @@ impl IpOrAsnExtension {
     /// Requires: `value` conforms to `syntax::AS_NUMBERS`.
     pub(crate) fn of_numbers(value: &Any<'_>) -> IpOrAsnExtension {
         let claim = |field: &Any<'_>| {
-            Some((vec![field.tag().0 as u8], ResourceClaim::of(elements(field.data)?.first()?, number_range)?))
+            Some((
+                vec![field.tag().0 as u8],
+                ResourceClaim::of(elements(field.data)?.first()?, number_range)?,
+            ))
         };
         let claims = elements(value.data).and_then(|fields| fields.iter().map(claim).collect());
         IpOrAsnExtension { claims, families: vec![vec![0], vec![1]] }
@@ -105,8 +108,10 @@ fn address_claims(value: &Any<'_>) -> Option<BTreeMap<Vec<u8>, ResourceClaim>> {
         if claims.last_key_value().is_some_and(|(last, _)| &last[..] >= family.data) {
             return None;
         }
-        claims
-            .insert(family.data.to_vec(), ResourceClaim::of(addresses, |value| address_range(value, address_bytes))?);
+        claims.insert(
+            family.data.to_vec(),
+            ResourceClaim::of(addresses, |value| address_range(value, address_bytes))?,
+        );
     }
     Some(claims)
 }

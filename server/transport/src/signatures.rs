@@ -175,9 +175,21 @@ pub(crate) const SCHEMES: [Scheme; 13] = {
     const PSS_384: Algorithm = Algorithm::RsaPss { hash: HashAlgorithm::Sha384, salt_bytes: 48 };
     const PSS_512: Algorithm = Algorithm::RsaPss { hash: HashAlgorithm::Sha512, salt_bytes: 64 };
     [
-        scheme(Name::ECDSA_NISTP384_SHA384, Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P384)),
-        scheme(Name::ECDSA_NISTP256_SHA256, Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P256)),
-        scheme(Name::ECDSA_NISTP521_SHA512, Algorithm::Ecdsa(HashAlgorithm::Sha512), KeyType::Ecdsa(Curve::P521)),
+        scheme(
+            Name::ECDSA_NISTP384_SHA384,
+            Algorithm::Ecdsa(HashAlgorithm::Sha384),
+            KeyType::Ecdsa(Curve::P384),
+        ),
+        scheme(
+            Name::ECDSA_NISTP256_SHA256,
+            Algorithm::Ecdsa(HashAlgorithm::Sha256),
+            KeyType::Ecdsa(Curve::P256),
+        ),
+        scheme(
+            Name::ECDSA_NISTP521_SHA512,
+            Algorithm::Ecdsa(HashAlgorithm::Sha512),
+            KeyType::Ecdsa(Curve::P521),
+        ),
         scheme(Name::ED25519, Algorithm::Ed25519, KeyType::Ed25519),
         scheme(Name::RSA_PSS_SHA512, PSS_512, KeyType::Rsa),
         scheme(Name::RSA_PSS_SHA384, PSS_384, KeyType::Rsa),
@@ -275,22 +287,36 @@ impl PublicKey {
             (Algorithm::RsaPkcs1(HashAlgorithm::Sha256), _) => &fast::RSA_PKCS1_2048_8192_SHA256,
             (Algorithm::RsaPkcs1(HashAlgorithm::Sha384), _) => &fast::RSA_PKCS1_2048_8192_SHA384,
             (Algorithm::RsaPkcs1(HashAlgorithm::Sha512), _) => &fast::RSA_PKCS1_2048_8192_SHA512,
-            (Algorithm::RsaPss { hash: HashAlgorithm::Sha256, salt_bytes: 32 }, _) => &fast::RSA_PSS_2048_8192_SHA256,
-            (Algorithm::RsaPss { hash: HashAlgorithm::Sha384, salt_bytes: 48 }, _) => &fast::RSA_PSS_2048_8192_SHA384,
-            (Algorithm::RsaPss { hash: HashAlgorithm::Sha512, salt_bytes: 64 }, _) => &fast::RSA_PSS_2048_8192_SHA512,
+            (Algorithm::RsaPss { hash: HashAlgorithm::Sha256, salt_bytes: 32 }, _) => {
+                &fast::RSA_PSS_2048_8192_SHA256
+            }
+            (Algorithm::RsaPss { hash: HashAlgorithm::Sha384, salt_bytes: 48 }, _) => {
+                &fast::RSA_PSS_2048_8192_SHA384
+            }
+            (Algorithm::RsaPss { hash: HashAlgorithm::Sha512, salt_bytes: 64 }, _) => {
+                &fast::RSA_PSS_2048_8192_SHA512
+            }
             _ if self.bytes.first() != Some(&UNCOMPRESSED_POINT) => return None,
-            (Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P256)) => &fast::ECDSA_P256_SHA256_ASN1,
-            (Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P256)) => &fast::ECDSA_P256_SHA384_ASN1,
-            (Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P384)) => &fast::ECDSA_P384_SHA256_ASN1,
-            (Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P384)) => &fast::ECDSA_P384_SHA384_ASN1,
+            (Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P256)) => {
+                &fast::ECDSA_P256_SHA256_ASN1
+            }
+            (Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P256)) => {
+                &fast::ECDSA_P256_SHA384_ASN1
+            }
+            (Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P384)) => {
+                &fast::ECDSA_P384_SHA256_ASN1
+            }
+            (Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P384)) => {
+                &fast::ECDSA_P384_SHA384_ASN1
+            }
             _ => return None,
         })
     }
 }
 
 fn rsa_strength(key: &[u8]) -> Result<usize, UnsupportedAlgorithm> {
-    let key =
-        rsa::pkcs1::RsaPublicKeyRef::try_from(key).map_err(|_| UnsupportedAlgorithm::Key("damaged RSA".into()))?;
+    let key = rsa::pkcs1::RsaPublicKeyRef::try_from(key)
+        .map_err(|_| UnsupportedAlgorithm::Key("damaged RSA".into()))?;
     let modulus = key.modulus.as_bytes();
     match modulus.len() * 8 - modulus.first().map_or(0, |byte| byte.leading_zeros() as usize) {
         bits if !RSA_BITS.contains(&bits) => Err(UnsupportedAlgorithm::RsaSize(bits)),

@@ -109,8 +109,15 @@ pub async fn log_in(
     password: &[u8],
 ) -> Result<Arc<User>, AccessError> {
     let checked = {
-        let (session, words) = (session_of(server, request), words_of(&["HTTP"]));
-        check_password(server, &session, words.as_argv(), (name, &PasswordHash::of(password)), Context::Toplevel)
+        let session = session_of(server, request);
+        let words = words_of(&["HTTP"]);
+        check_password(
+            server,
+            &session,
+            words.as_argv(),
+            (name, &PasswordHash::of(password)),
+            Context::Toplevel,
+        )
     };
     match checked {
         Ok(user) => Ok(user),

@@ -3,7 +3,7 @@
 //! The format is written directly, because the existing Prometheus crates impose their own metric names and suffixes,
 //! and so cannot reproduce redis_exporter's names.
 
-use commands::{MetricGroup, Metric, MetricKind, PrometheusExposure, CallTotals, Value, MetricVisitor};
+use commands::{CallTotals, Metric, MetricGroup, MetricKind, MetricVisitor, PrometheusExposure, Value};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt::{Display, Write};

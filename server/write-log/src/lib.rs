@@ -11,5 +11,7 @@ mod lanes;
 mod log;
 mod reply_gate;
 
-pub use log::{Audience, BacklogState, Cursor, OffsetUnavailable, PING, RangeHandling, SharedBytes, WriteLog};
+pub use log::{
+    Audience, BacklogState, Cursor, OffsetUnavailable, PING, RangeHandling, SharedBytes, WriteLog,
+};
 pub use reply_gate::ReplyGate;

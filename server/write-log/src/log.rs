@@ -540,7 +540,8 @@ impl LogBuffer {
             for exception in &chunk.exceptions[passed..] {
                 match exception {
                     RestrictedPart::Replicas(range) => {
-                        let (start, end) = (range.start.clamp(at, chunk_to), range.end.clamp(at, chunk_to));
+                        let start = range.start.clamp(at, chunk_to);
+                        let end = range.end.clamp(at, chunk_to);
                         part(chunk.slice(at, start), Audience::All);
                         part(chunk.slice(start, end), Audience::Replicas);
                         at = end;

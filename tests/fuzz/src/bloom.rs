@@ -4,7 +4,7 @@ use crate::values;
 use balas_tests::mutate::with_footer;
 use keyspace::Object;
 use keyspace::types::Limits;
-use keyspace::types::bloom::{BloomValue, BloomHeader};
+use keyspace::types::bloom::{BloomHeader, BloomValue};
 use persistence::rdb::{Value, restore};
 
 /// The server checks the size in a header against its free memory.
@@ -13,7 +13,9 @@ const BYTES_MAX: u64 = 4 << 20;
 pub fn filter(input: &[u8]) -> Option<BloomValue> {
     match restore(&with_footer(input.to_vec()), &Limits::default()) {
         Ok(Value::Object(Object::Bloom(filter))) => Some(filter),
-        _ => BloomHeader::parse(input).filter(|header| header.bytes() <= BYTES_MAX).map(BloomHeader::allocate),
+        _ => {
+            BloomHeader::parse(input).filter(|header| header.bytes() <= BYTES_MAX).map(BloomHeader::allocate)
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use acl::Acl;
 use cluster_bus::NodesConf;
 use command_table::ProcessMode;
 use config::text_file::{self, Syntax};
-use config::{Settings, ParamValues, rewritten, text_of};
+use config::{ParamValues, Settings, rewritten, text_of};
 use protocol::request::split_quoted;
 use server::process::config_file::ParsedConfig;
 use std::sync::LazyLock;

@@ -3,7 +3,7 @@
 use keyspace::intset::Intset;
 use keyspace::listpack::{Element, Listpack};
 use keyspace::types::Limits;
-use keyspace::types::bloom::{BloomValue, FilterFull, BloomHeader};
+use keyspace::types::bloom::{BloomHeader, BloomValue, FilterFull};
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
 use keyspace::types::list::{End, InsertSide, ListValue};

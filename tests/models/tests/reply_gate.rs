@@ -1,8 +1,8 @@
 //! The reply gate: IO threads hold replies until the AOF thread has written the commands.
 
-use balas_models::wake_signal::WakeSignal;
 use balas_models::reply_gate::ReplyGate;
 use balas_models::sync::Arc;
+use balas_models::wake_signal::WakeSignal;
 use balas_models::{Seen, check};
 use loom::thread;
 use std::time::Duration;

@@ -119,7 +119,8 @@ fn a_record_that_shrinks_takes_no_more_memory_than_after_loading() {
     let server = Server::start(Kind::Balas, DEBUG);
     let client = &mut server.client();
     let extra = "x".repeat(800);
-    let mut histories = vec![format!("HSET k a {extra}{extra}{extra}; HSET k a 1; HEXPIRE k 9999 FIELDS 1 a")];
+    let mut histories =
+        vec![format!("HSET k a {extra}{extra}{extra}; HSET k a 1; HEXPIRE k 9999 FIELDS 1 a")];
     for len in [300, 870, 1100] {
         let kept = "y".repeat(len);
         histories.extend([

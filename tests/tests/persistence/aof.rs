@@ -513,7 +513,9 @@ fn automatic_rewrites_back_off_after_three_failures() {
     server.ok(&["SET", "k", &"v".repeat(2000)]);
     wait_until("three rewrites fail", 3 * SOON, || failures() == 3);
     let failed_at = server.info_number("uptime_in_seconds");
-    wait_until("the short delay passes", 3 * SOON, || server.info_number("uptime_in_seconds") > failed_at + 7);
+    wait_until("the short delay passes", 3 * SOON, || {
+        server.info_number("uptime_in_seconds") > failed_at + 7
+    });
     assert_eq!(failures(), 3);
 
     fs::remove_dir(&obstacle).expect("the directory");

@@ -36,7 +36,8 @@ fn attack(target: &Server, members: &[NodeId]) {
     let (all, none) = ([0xff; SLOT_BITMAP_LEN], [0; SLOT_BITMAP_LEN]);
     for &sender in members.iter().chain([&stranger]) {
         let heartbeat = |kind| Body::Heartbeat { kind, gossip: Vec::new(), extensions: Vec::new() };
-        let mut bodies = [HeartbeatKind::Meet, HeartbeatKind::Ping, HeartbeatKind::Pong].map(heartbeat).to_vec();
+        let mut bodies =
+            [HeartbeatKind::Meet, HeartbeatKind::Ping, HeartbeatKind::Pong].map(heartbeat).to_vec();
         bodies.extend(members.iter().map(|&node| Body::Fail { node }));
         bodies.extend(members.iter().map(|&node| Body::Update {
             config_epoch: Epoch(900),

@@ -13,12 +13,13 @@
 use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
 use crate::args::{
-    ClusterCommand, Command, DEFAULT_DIR, LoginArgs, SeedArgs, SeedLocation, SentinelCommand, SentinelSeedArgs,
+    ClusterCommand, Command, DEFAULT_DIR, LoginArgs, SeedArgs, SeedLocation, SentinelCommand,
+    SentinelSeedArgs,
 };
 use client::{Address, Auth, ConnectionSettings};
 use common::connection::{environment_has_address, member_address};
 use common::print_error;
-use local::dir::{DeploymentKind, DeploymentDir, NodeDir, Role};
+use local::dir::{DeploymentDir, DeploymentKind, NodeDir, Role};
 use local::options::Topology;
 use local::process;
 use std::io::ErrorKind;
@@ -280,7 +281,8 @@ fn is_unused(port: u16) -> bool {
 }
 
 pub(crate) fn open_any(dir: &Path) -> Result<DeploymentDir, Error> {
-    DeploymentDir::open(dir, DeploymentKind::Sentinel).or_else(|_| DeploymentDir::open(dir, DeploymentKind::Cluster))
+    DeploymentDir::open(dir, DeploymentKind::Sentinel)
+        .or_else(|_| DeploymentDir::open(dir, DeploymentKind::Cluster))
 }
 
 /// Returns the seed node of a local deployment, and uses its credentials as the defaults in `login`.

@@ -10,7 +10,7 @@ use keyspace::Type;
 use keyspace::compression::DictionaryContent;
 use keyspace::types::{LARGE_BYTES, allocated};
 use persistence::index_catalog::{self, Catalog};
-use persistence::rdb::{ChecksumStatus, MemoryFootprint, LargeValueInfo, RawEncoding, ValueBody, library};
+use persistence::rdb::{ChecksumStatus, LargeValueInfo, MemoryFootprint, RawEncoding, ValueBody, library};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::{Key, ReadError, Record, Selection};

@@ -136,7 +136,8 @@ impl Deployment {
             && let ShardLayout { mut shards, view: Some(_) } = self.monitored_layout()?
             && let Some(shard) = shards.pop()
         {
-            (self.seed, self.kind) = (shard.master, Kind::Cluster);
+            self.seed = shard.master;
+            self.kind = Kind::Cluster;
             return Ok(shard.slots);
         }
         Ok(vec![ALL_SLOTS])

@@ -38,7 +38,9 @@ pub(crate) fn run(all: &[Series], retention: RetentionArgs, consent: ConfirmOpti
     }
     let mut deleted = 0;
     let mut kept = entries().filter(|entry| entry.is_complete()).count();
-    interrupt_message::set("Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.");
+    interrupt_message::set(
+        "Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.",
+    );
     let mut failures = Vec::new();
     for entry in old {
         timeout::check_signal()?;

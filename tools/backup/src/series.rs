@@ -109,7 +109,11 @@ fn note_unusable(location: &Location, reason: &str) {
     print_error!("{}", printable(format!("{} is not a usable backup: {reason}.", location.path.display())));
 }
 
-fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) -> io::Result<Option<BackupEntry>> {
+fn read_entry(
+    name: &str,
+    location: &Location,
+    Listing { files, .. }: &Listing,
+) -> io::Result<Option<BackupEntry>> {
     if !files.contains_key(manifest::NAME) {
         if files.keys().any(|name| manifest::is_of_shard(name.trim_end_matches(UNFINISHED))) {
             note_unusable(location, "it is still being written, or was interrupted");

@@ -32,7 +32,8 @@ pub(crate) struct ReplyCounter {
 impl ReplyCounter {
     /// Starts waiting for `count` replies. If `can_retry` is false, every error reply is fatal.
     pub(crate) fn expect(&mut self, count: u64, can_retry: bool) {
-        (self.awaited, self.can_retry) = (count, can_retry);
+        self.awaited = count;
+        self.can_retry = can_retry;
     }
 
     pub(crate) fn are_complete(&self) -> bool {

@@ -91,7 +91,8 @@ impl Workers {
             match self.next_message(next_tick.saturating_duration_since(clock::now()))? {
                 Some(Message::Finished { latencies: part, at }) => {
                     latencies.add(&part);
-                    (ended, running) = (ended.max(at), running - 1);
+                    ended = ended.max(at);
+                    running = running - 1;
                 }
                 _ => {
                     let current = Sample { elapsed: clock::now() - began, tally: self.load.tally() };

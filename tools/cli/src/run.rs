@@ -194,6 +194,7 @@ fn eval_command(path: &Path, words: &[Vec<u8>], builtin: EmbedderConfig) -> Resu
     let script =
         (builtin.read_script)(path).map_err(Error::local(format!("Can't open file '{}'", path.display())))?;
     let mut parts = words.splitn(2, |word| word == b",");
-    let (keys, args) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let keys = parts.next().unwrap_or_default();
+    let args = parts.next().unwrap_or_default();
     Ok([&["EVAL".into(), script, keys.len().to_string().into()], keys, args].concat())
 }

@@ -4,7 +4,7 @@ mod tracking;
 mod streams;
 mod debugger;
 
-use crate::docs::{self, EmbedderConfig, Docs};
+use crate::docs::{self, Docs, EmbedderConfig};
 use crate::error::{Error, Result};
 use crate::interrupt::Interrupt;
 use crate::link::Link;

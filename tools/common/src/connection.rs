@@ -129,7 +129,8 @@ pub fn address_or_uri(text: &str) -> Result<ConnectionSettings, String> {
             Ok(port @ 1..) => Address::local(port),
             _ => text.parse().map_err(|error| format!("{error}, a port, an IP address or a URI"))?,
         };
-        (access.host, access.port) = (Some(host), Some(port));
+        access.host = Some(host);
+        access.port = Some(port);
     }
     Ok(access)
 }

@@ -1,6 +1,6 @@
 //! A configuration as a list of directives. It is parsed by the server's own reader, so included files are expanded.
 
-use config::reader::{DirectiveError, Location, Origin, DirectiveVisitor};
+use config::reader::{DirectiveError, DirectiveVisitor, Location, Origin};
 use config::text_file::SyntaxMistake;
 use config::{PARAMS, ParamValues, bytes_of, quoted, row_of, text_of};
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! `down`: stops the nodes of a local deployment, even if its directory has been deleted.
 
-use crate::dir::{DeploymentKind, DeploymentDir, OUTPUT_FILE, Role};
+use crate::dir::{DeploymentDir, DeploymentKind, OUTPUT_FILE, Role};
 use crate::process;
 use client::{Address, Client, Info};
 use common::approval::{AffectedData, ConfirmOptions, KeySelection, Loss, LossPermit, Plan};

@@ -1,6 +1,6 @@
 //! The options for a local deployment, and the check that an existing deployment matches them.
 
-use crate::dir::{DeploymentKind, DeploymentDir, MessagePhrases, Role};
+use crate::dir::{DeploymentDir, DeploymentKind, MessagePhrases, Role};
 use crate::directives::{Directive, Directives};
 use config::quoted;
 use std::net::IpAddr;

@@ -15,7 +15,7 @@ use crate::dir::{ACL_FILE, CreationRecord, LOG_FILE};
 use crate::directives::{Directive, Directives, describe};
 use crate::options::{NodeCounts, Options, StartCommand, Topology};
 use crate::{certificates, conf};
-use config::reader::{Origin, DirectiveVisitor};
+use config::reader::{DirectiveVisitor, Origin};
 use config::text_file::{self, Syntax};
 use config::{PARAMS, path_of, text_of};
 use std::net::{IpAddr, Ipv4Addr, TcpListener};

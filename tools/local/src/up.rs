@@ -3,13 +3,13 @@
 //! After an error, a new deployment is stopped and removed, except for its logs. The nodes of an existing one keep running,
 //! so that the user can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
 
-use crate::template::DeploymentTemplate;
 use crate::certificates::Certificates;
 use crate::dir::{DeploymentDir, MessagePhrases, NodeDir, Role};
 use crate::down;
 use crate::options::{Options, StartCommand};
 use crate::ports::ReservedPorts;
 use crate::process::{self, Launcher, SpawnedNode};
+use crate::template::DeploymentTemplate;
 use client::{Auth, Client, ConnectionSettings, Info};
 use common::approval::{ConfirmOptions, LossPermit, Plan};
 use common::invocation::{self, shell_word};

@@ -81,7 +81,8 @@ fn has_valkey_and_databases(cluster: &mut Cluster, step: &SlotMove) -> Result<bo
 }
 
 fn key_by_key(cluster: &Cluster, step: &SlotMove, reason: &str) -> Event<'static> {
-    let (from, to) = (&cluster.node(step.source).address, &cluster.node(step.target).address);
+    let from = &cluster.node(step.source).address;
+    let to = &cluster.node(step.target).address;
     Event::Notice(format!(
         "The slots of {from} move to {to} key by key, because they cannot move atomically: {reason}"
     ))
@@ -438,7 +439,9 @@ impl Migration {
         for (&slot, &keys) in self.step.slots.iter().zip(&self.step.keys) {
             observer(Event::SlotMoved { slot, keys, source: from, target: to });
         }
-        if let Some(MigrationStatus { state, message, .. }) = export.filter(|export| export.state != "success") {
+        if let Some(MigrationStatus { state, message, .. }) =
+            export.filter(|export| export.state != "success")
+        {
             observer(Event::Notice(format!(
                 "{to} took the slots after {from} had ended the migration, so their last writes may be lost: {state} {message}"
             )));

@@ -13,8 +13,8 @@
 use crate::cluster::{Cluster, Member};
 use crate::event::Event;
 use crate::keys::{self, KeyMover};
-use crate::slot_mover::SlotMover;
 use crate::restarted;
+use crate::slot_mover::SlotMover;
 use client::topology::Direction;
 use survey::clock::{Stopwatch, pause};
 use survey::{Error, Interrupt};
@@ -38,7 +38,8 @@ impl SlotMover<'_> {
     ) -> Result<(), Error> {
         restarted::require_complete_members(cluster, &[source, target])?;
         self.wait_until_mutually_known(cluster, source, target)?;
-        let (source_id, target_id) = (cluster.node(source).id.clone(), cluster.node(target).id.clone());
+        let source_id = cluster.node(source).id.clone();
+        let target_id = cluster.node(target).id.clone();
         let mut key_mover = KeyMover::new(cluster, source, target, self.options);
         let mut replicas = cluster.replicas_of(&target_id);
         if slots.len() > 1 {
@@ -60,7 +61,8 @@ impl SlotMover<'_> {
             let empty = batch.iter().zip(moved).zip(left).filter(|(_, left)| *left == 0);
             let (empty, moved): (Vec<u16>, Vec<u64>) = empty.map(|((&slot, keys), _)| (slot, keys)).unzip();
             self.hand_over(cluster, source, target, &empty, &mut replicas)?;
-            let (from, to) = (&cluster.node(source).address, &cluster.node(target).address);
+            let from = &cluster.node(source).address;
+            let to = &cluster.node(target).address;
             for (&slot, keys) in empty.iter().zip(moved) {
                 (self.observer)(Event::SlotMoved { slot, keys, source: from, target: to });
             }

@@ -4,7 +4,7 @@ use client::topology::{Node, View};
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::migration::MigrationStatus;
-use survey::{Error, SyncReplicationInfo, InSyncStatus, ReplicationMode, Scope, Survey};
+use survey::{Error, InSyncStatus, ReplicationMode, Scope, Survey, SyncReplicationInfo};
 
 /// The number of commands that are sent before their replies are read.
 const PIPELINE_MAX: usize = 1024;

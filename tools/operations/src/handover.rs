@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, Member};
 use crate::{replicas, steady};
 use client::Info;
 use survey::clock::{POLL_MS, wait_until_solved};
-use survey::{Error, SyncReplicationInfo, InSyncStatus, Interrupt};
+use survey::{Error, InSyncStatus, Interrupt, SyncReplicationInfo};
 
 /// How long to wait for a manual failover, which nodes abandon after 5 seconds.
 const FAILOVER_MS: u64 = 6000;
@@ -71,9 +71,11 @@ fn outsider(cluster: &Cluster, infos: &[Info]) -> Option<String> {
     cluster.members.iter().zip(infos).find_map(|(Member { node, .. }, info)| {
         let master = cluster.find(node.master.as_ref()?)?;
         let of_master = SyncReplicationInfo::of(&infos[master]);
-        let can_join =
-            of_master.status != InSyncStatus::Off && SyncReplicationInfo::is_supported(info) && !node.is("nofailover");
-        let is_member = SyncReplicationInfo::of(info).status == InSyncStatus::Member && of_master.set.contains(&node.id);
+        let can_join = of_master.status != InSyncStatus::Off
+            && SyncReplicationInfo::is_supported(info)
+            && !node.is("nofailover");
+        let is_member =
+            SyncReplicationInfo::of(info).status == InSyncStatus::Member && of_master.set.contains(&node.id);
         (can_join && !is_member).then(|| {
             format!("{} is outside the in-sync set of {}", node.address, cluster.node(master).address)
         })

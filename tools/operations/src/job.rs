@@ -3,9 +3,9 @@
 use crate::cluster::Cluster;
 use crate::event::Event;
 use crate::keys::{self, OnConflict};
-use crate::slot_mover::{SlotMove, SlotMover};
 use crate::plan::transfers::Transfer;
-use crate::{atomic, functions, repairer, restarted, target_memory, steady};
+use crate::slot_mover::{SlotMove, SlotMover};
+use crate::{atomic, functions, repairer, restarted, steady, target_memory};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 use survey::clock::pause;
@@ -146,7 +146,12 @@ fn advance(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMove
     let mut moves = Vec::new();
     for ((source, target), mut slots) in pairs {
         slots.sort_unstable();
-        moves.push(SlotMove { source, target, keys: keys::count(&mut cluster.members[source], &slots)?, slots });
+        moves.push(SlotMove {
+            source,
+            target,
+            keys: keys::count(&mut cluster.members[source], &slots)?,
+            slots,
+        });
     }
     move_all(mover, cluster, moves)
 }

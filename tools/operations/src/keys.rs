@@ -284,7 +284,8 @@ impl KeyMover {
         observer(Event::KeysExist { compares: policy == OnConflict::Compare });
         let differing = if policy == OnConflict::Replace { Vec::new() } else { differing(sides, keys)? };
         if policy == OnConflict::Compare && !differing.is_empty() {
-            let (from, to) = (sides.source.node.address.clone(), sides.target.node.address.clone());
+            let from = sides.source.node.address.clone();
+            let to = sides.target.node.address.clone();
             return Err(Error::Conflict { from, to, keys: differing });
         }
         let target_owns = sides.target.node.owns(protocol::slot_of(&keys[0]).get());

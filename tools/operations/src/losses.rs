@@ -7,7 +7,7 @@
 use crate::cluster::{Cluster, Member};
 use crate::{functions, keys};
 use client::topology::{Direction, Node};
-use common::approval::{AffectedData, LossKind, KeySelection, Loss};
+use common::approval::{AffectedData, KeySelection, Loss, LossKind};
 use std::collections::BTreeSet;
 use survey::{Error, InSyncStatus};
 

@@ -3,10 +3,10 @@
 use crate::cluster::Cluster;
 use crate::keys::{self, KeyMover};
 use crate::losses;
-use crate::slot_mover::SlotMover;
 use crate::plan::repair::{Repair, SlotHolder, SlotState, repair};
 use crate::plan::transfers::spread;
 use crate::restarted;
+use crate::slot_mover::SlotMover;
 use client::topology::Direction;
 use std::collections::BTreeMap;
 use survey::Error;
@@ -157,7 +157,8 @@ pub fn close_unused(cluster: &mut Cluster) -> Result<(), Error> {
         cluster.members[target].set_slots(&unused, &["STABLE"])?;
         // Reopen any slot in which a redirected client has created a key in the meantime.
         let (used, _) = split_by_keys(cluster, target, unused)?;
-        let (source_id, target_id) = (cluster.node(plan.owner).id.clone(), cluster.node(target).id.clone());
+        let source_id = cluster.node(plan.owner).id.clone();
+        let target_id = cluster.node(target).id.clone();
         cluster.members[target].set_slots(&used, &["IMPORTING", &source_id])?;
         cluster.members[plan.owner].set_slots(&used, &["MIGRATING", &target_id])?;
     }

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, view_of};
 use client::topology::{Node, View};
 use client::{Auth, Client, Info};
 use protocol::SLOT_COUNT;
-use survey::{Error, SyncReplicationInfo, InSyncStatus};
+use survey::{Error, InSyncStatus, SyncReplicationInfo};
 
 /// Fails if any of `members` may be missing keys. If such a master gave away slots or received new keys, the missing
 /// keys would be lost for good.

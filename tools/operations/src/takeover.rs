@@ -7,7 +7,7 @@ use client::{Info, Value};
 use common::approval::{Approval, Loss};
 use std::collections::HashMap;
 use survey::clock::{POLL_MS, wait_until_solved};
-use survey::{Error, SyncReplicationInfo, InSyncStatus, Interrupt};
+use survey::{Error, InSyncStatus, Interrupt, SyncReplicationInfo};
 
 /// A replica that has heard from its master within this time is considered still connected.
 const HEARD_S: u64 = 2;
@@ -120,7 +120,8 @@ fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
         match member.client.info() {
             Err(error) => return Some(error.to_string()),
             Ok(info) if info.is_loading() => return Some(format!("{address} is loading its data")),
-            Ok(info) if matches!(MasterLinkState::of(&info), MasterLinkState::Silent { for_s } if for_s <= HEARD_S) => {
+            Ok(info) if matches!(MasterLinkState::of(&info), MasterLinkState::Silent { for_s } if for_s <= HEARD_S) =>
+            {
                 return Some(format!("{address} is still receiving data from {}", master.address));
             }
             Ok(_) => {}

@@ -10,7 +10,7 @@ use keyspace::types::content::ContentItem;
 use keyspace::types::hyperloglog;
 use keyspace::types::stream::{StreamId, StreamValue};
 use keyspace::{Object, Type};
-use persistence::rdb::{ValuePart, DumpPayload, RawEncoding, RawKey, RdbError, Value, ValueBody};
+use persistence::rdb::{DumpPayload, RawEncoding, RawKey, RdbError, Value, ValueBody, ValuePart};
 use std::io::Read;
 use std::ops::Range;
 use twox_hash::XxHash3_128;
@@ -104,7 +104,9 @@ impl ValueHasher {
         let (hash, expires_at_ms) = match item {
             ContentItem::String(text) => (of_string(text), None),
             ContentItem::Bytes(piece) => return self.text.get_or_insert_default().write(piece),
-            ContentItem::ListElement(element) => (tuple.number(self.elements).element(element).finish(), None),
+            ContentItem::ListElement(element) => {
+                (tuple.number(self.elements).element(element).finish(), None)
+            }
             ContentItem::Member { name, expires_at_ms } => (tuple.element(name).finish(), expires_at_ms),
             // Adding 0.0 normalizes -0 to 0, as some sorted set encodings do.
             ContentItem::ScoredMember { name, score } => {
@@ -214,7 +216,12 @@ fn of_json(root: View<'_>, tuple: &mut TupleHasher) -> u128 {
 
 type DigestResult = Result<Option<Summary>, RdbError>;
 
-fn of_small(form: RawEncoding, mut value: &[u8], supplement: &[u8], expire_at_ms: Option<i64>) -> DigestResult {
+fn of_small(
+    form: RawEncoding,
+    mut value: &[u8],
+    supplement: &[u8],
+    expire_at_ms: Option<i64>,
+) -> DigestResult {
     if let Some(text) = form.plain_string(value) {
         let kind = Kind::Known(Type::String);
         let details = Details::default();
@@ -274,8 +281,11 @@ pub(crate) fn of_dump(dump: DumpReply<'_>) -> Option<Summary> {
     or_unreadable(match dump {
         DumpReply::Absent => Ok(None),
         DumpReply::Unreadable(reason) => Ok(Some(Summary::unreadable(reason))),
-        DumpReply::Small { expire_at_ms, payload } => DumpPayload::parse(payload)
-            .and_then(|DumpPayload { form, value, supplement }| of_small(form, value, supplement, expire_at_ms)),
+        DumpReply::Small { expire_at_ms, payload } => {
+            DumpPayload::parse(payload).and_then(|DumpPayload { form, value, supplement }| {
+                of_small(form, value, supplement, expire_at_ms)
+            })
+        }
         DumpReply::Large { expire_at_ms, payload, len } => {
             let mut summary = None;
             let mut take =

@@ -1,6 +1,6 @@
 //! Derives node states, metrics and problems from the deployment's layout and each node's latest replies.
 
-use super::in_sync::{SyncReplicationInfo, InSyncStatus};
+use super::in_sync::{InSyncStatus, SyncReplicationInfo};
 use super::layout::sentinel::SentinelGroup;
 use super::layout::{Layout, Member};
 use super::overview::{Kind, Metrics, Node, Overview, Role, Shard, State, Totals};
@@ -104,7 +104,9 @@ fn node(member: &Member, targets: &Targets, now_ms: u64) -> Node {
         version: target.and_then(|target| target.last()?.info.program()),
         dashboard: sample.and_then(|sample| dashboard_url(&member.address, &sample.dashboard)),
         metrics: sample.map_or(reported, |sample| sample.metrics.clone()),
-        in_sync: sample.map(|sample| SyncReplicationInfo::of(&sample.info)).filter(SyncReplicationInfo::is_used),
+        in_sync: sample
+            .map(|sample| SyncReplicationInfo::of(&sample.info))
+            .filter(SyncReplicationInfo::is_used),
     }
 }
 

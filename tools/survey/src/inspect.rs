@@ -66,7 +66,8 @@ impl Inspector {
         }
         let is_unwanted = !request.hot_slots && now_ms >= self.slots_due_ms + UNREQUESTED_MS;
         if is_unwanted || !info.is_master() {
-            (self.hot_slots, self.slots) = (DetailTable::default(), None);
+            self.hot_slots = DetailTable::default();
+            self.slots = None;
         } else if request.hot_slots && (self.slots.is_none() || now_ms >= self.slots_due_ms) {
             self.hot_slots = self.read_slots(link)?;
         }

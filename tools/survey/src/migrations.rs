@@ -38,7 +38,8 @@ fn add_reports(
             let own = own.to_owned();
             let peer = address(peer);
             (migration.source, migration.target) = if is_export { (own, peer) } else { (peer, own) };
-            (migration.state, migration.slots) = (state.to_owned(), slots);
+            migration.state = state.to_owned();
+            migration.slots = slots;
         }
     };
     let lines = Progress::parse_all(&sample.info);
@@ -51,7 +52,8 @@ fn add_reports(
         if line.is_export || migration.keys.is_none() {
             let per_s =
                 |count: u64| (line.elapsed_ms > 0).then(|| count as f64 * 1000.0 / line.elapsed_ms as f64);
-            (migration.keys, migration.keys_total) = (Some(line.keys), line.keys_total);
+            migration.keys = Some(line.keys);
+            migration.keys_total = line.keys_total;
             (migration.keys_per_s, migration.bytes_per_s) = (per_s(line.keys), per_s(line.bytes));
         }
     }

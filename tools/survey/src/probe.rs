@@ -4,9 +4,9 @@ use super::cluster_view::ClusterView;
 use super::details::Request;
 use super::inspect::{Inspector, NodeDetails, UNREQUESTED_MS};
 use super::link::{DENIED_PAUSE_MS, Link, OptionalReply, Refusal, field};
-use super::required_commands::CommandCheck;
 use super::overview::{Kind, Metrics};
 use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, RecentActivity};
+use super::required_commands::CommandCheck;
 use super::sentinel::{SentinelAnswer, SentinelCapabilities};
 use crate::clock::Stopwatch;
 use crate::migration::MigrationStatus;
@@ -156,7 +156,8 @@ impl Probe {
         let is_needed = matches!(query.scope, Scope::Live | Scope::Slots);
         if !is_needed || outcome.as_ref().is_err_and(|error| error.code() != "BUSY") {
             self.link.close();
-            (self.view, self.setup) = (None, None);
+            self.view = None;
+            self.setup = None;
             self.dashboard = Default::default();
         }
         outcome

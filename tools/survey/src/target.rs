@@ -61,7 +61,8 @@ impl Target {
     }
 
     pub fn finish(&mut self, probe: Box<Probe>, outcome: Result<Sample, ClientError>) {
-        (self.waiting, self.probe) = (probe.link.waiting.clone(), Some(probe));
+        self.waiting = probe.link.waiting.clone();
+        self.probe = Some(probe);
         match outcome {
             Ok(sample) => (self.last, self.failure) = (Some(Arc::new(sample)), None),
             Err(error) => self.failure = Some(Failure::Error(error)),
@@ -75,7 +76,8 @@ impl Target {
 
     pub fn check_lateness(&mut self, now_ms: u64) {
         if self.failure.is_none() && self.waiting.for_ms(now_ms) >= LATE_MS {
-            (self.failure, self.starts_key_tracking) = (Some(Failure::Late), false);
+            self.failure = Some(Failure::Late);
+            self.starts_key_tracking = false;
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::monitoring;
 use crate::table::{Row, Sort, Table};
-use crate::views::{self, OutputTarget, OpsHistoryByNode, VIEWS};
+use crate::views::{self, OpsHistoryByNode, OutputTarget, VIEWS};
 use admin::View;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::VecDeque;
@@ -205,13 +205,16 @@ impl App {
             KeyCode::Esc => self.filter = Filter::default(),
             _ => {}
         }
-        (self.selected, self.viewport.first_row) = (None, 0);
+        self.selected = None;
+        self.viewport.first_row = 0;
     }
 
     fn open(&mut self, position: usize) {
         self.filter = Filter::default();
         self.view = VIEWS[position % VIEWS.len()].0;
-        (self.selected, self.viewport.first_row, self.is_frozen) = (None, 0, false);
+        self.selected = None;
+        self.viewport.first_row = 0;
+        self.is_frozen = false;
     }
 
     fn move_selection(&mut self, rows: isize) {

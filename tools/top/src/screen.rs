@@ -223,7 +223,8 @@ fn table_lines(app: &mut App, table: &Table, height: usize) -> Vec<Line<'static>
     if let Some(selected) = app.selected {
         first = first.max((selected + 1).saturating_sub(rows)).min(selected);
     }
-    (app.viewport.first_row, app.viewport.rows) = (first, rows);
+    app.viewport.first_row = first;
+    app.viewport.rows = rows;
     if table.rows.is_empty() {
         return lines;
     }
@@ -343,7 +344,8 @@ mod tests {
     use super::*;
     use ratatui::crossterm::event::KeyCode;
     use survey::{
-        Event, SyncReplicationInfo, InSyncStatus, Kind, Metrics, Migration, Node, Role, Shard, SlotRange, State,
+        Event, InSyncStatus, Kind, Metrics, Migration, Node, Role, Shard, SlotRange, State,
+        SyncReplicationInfo,
     };
 
     /// A cluster with the longest IPv4 addresses, and a problem for each shard.
@@ -396,8 +398,11 @@ mod tests {
     #[test]
     fn synchronous_replication_fits_into_80_columns() {
         let mut overview = overview(1);
-        let in_sync =
-            SyncReplicationInfo { status: InSyncStatus::Replicated, uncommitted_clients: 42, ..SyncReplicationInfo::default() };
+        let in_sync = SyncReplicationInfo {
+            status: InSyncStatus::Replicated,
+            uncommitted_clients: 42,
+            ..SyncReplicationInfo::default()
+        };
         overview.shards[0].nodes[0].in_sync = Some(in_sync);
         let lines = lines(&mut App::new("seed:1".into(), View::Nodes, overview), 80, 24);
         let words = |line: &String| line.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -23,7 +23,7 @@ use crate::id::NodeId;
 use crate::in_sync::{InSyncSet, InSyncSetVersion};
 use crate::machine::node::{Node, NodeIdx};
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log, notice};
-use crate::roster::{ReplicaRoster, ReviewContext, RosterChange, ReplicaObservation};
+use crate::roster::{ReplicaObservation, ReplicaRoster, ReviewContext, RosterChange};
 use crate::wire::{Extension, HeartbeatKind, ShortMessage};
 
 /// The duration of the lease that a member's echo grants this master, measured from the echoed beat. To allow for clock
@@ -127,7 +127,12 @@ impl Machine {
 
     /// Returns a node's status as input for `review_replicas`, or `None` if the node is neither on the roster nor a
     /// replica of this master.
-    fn peer(&mut self, cx: &Cx<'_>, idx: NodeIdx, acked: &[(NodeId, u64)]) -> Option<ReplicaObservation<NodeId>> {
+    fn peer(
+        &mut self,
+        cx: &Cx<'_>,
+        idx: NodeIdx,
+        acked: &[(NodeId, u64)],
+    ) -> Option<ReplicaObservation<NodeId>> {
         let has_answered = std::mem::take(&mut self.nodes[idx].in_sync.has_answered);
         let node = &self.nodes[idx];
         let is_awaited = self.in_sync.as_master.as_ref()?.roster.awaited().any(|id| *id == node.id);
@@ -306,12 +311,14 @@ impl Machine {
         let now_ms = cx.steady_ms as u32;
         let peer = &mut self.nodes[sender].in_sync;
         // The sender is a replica, so any lease that this node granted it is obsolete.
-        (peer.echo, peer.promised_until_ms) = (Some(EchoStatus { run, is_intact, is_leaving, is_applying }), None);
+        peer.echo = Some(EchoStatus { run, is_intact, is_leaving, is_applying });
+        peer.promised_until_ms = None;
         let until_ms =
             beat_ms.map(|beat_ms| cx.steady_ms - i64::from(now_ms.wrapping_sub(beat_ms)) + LEASE_MS);
         peer.has_answered |= until_ms > peer.lease_until_ms.max(Some(cx.steady_ms + USEFUL_LEASE_MS));
         if until_ms > peer.lease_until_ms {
-            (peer.lease_until_ms, peer.echoed_ms) = (until_ms, cx.steady_ms);
+            peer.lease_until_ms = until_ms;
+            peer.echoed_ms = cx.steady_ms;
         }
         if beat_ms.is_none() || peer.beat_sent_ms.is_none_or(|sent_ms| cx.steady_ms - sent_ms >= SAME_ECHO_MS)
         {
@@ -334,7 +341,8 @@ impl Machine {
             && old.silent_run == run
             && cx.steady_ms < until_ms
         {
-            (master.false_failovers, master.has_changed) = (master.false_failovers.saturating_add(1), true);
+            master.false_failovers = master.false_failovers.saturating_add(1);
+            master.has_changed = true;
         }
     }
 
@@ -352,7 +360,8 @@ impl Machine {
             self.count_answers(cx);
         }
         let Some(master) = &self.in_sync.as_master else {
-            (self.in_sync.rule, self.in_sync.serves_until_ms) = (None, None);
+            self.in_sync.rule = None;
+            self.in_sync.serves_until_ms = None;
             return;
         };
         let lease_of = |id| self.nodes.find(id).and_then(|idx| self.nodes[idx].in_sync.lease_until_ms);
@@ -380,7 +389,8 @@ impl Machine {
         let has_newest_remaining_data = roster.awaited().next().is_none();
         for idx in self.nodes.indices() {
             let peer = &mut self.nodes[idx].in_sync;
-            (peer.echo, peer.stored) = (None, None);
+            peer.echo = None;
+            peer.stored = None;
         }
         self.in_sync.as_master = Some(MasterState {
             roster,
@@ -406,7 +416,8 @@ impl Machine {
         if !has_lease {
             master.calm_since_ms = cx.steady_ms;
         } else if master.false_failovers > 0 && cx.steady_ms - master.calm_since_ms > STABLE_PERIOD_MS {
-            (master.false_failovers, master.has_changed) = (0, true);
+            master.false_failovers = 0;
+            master.has_changed = true;
         }
         let is_current = |proposal: InSyncSetProposal| {
             let has_old_epoch = proposal.open_since_ms.is_some() && proposal.stamp.epoch != epoch;
@@ -484,7 +495,12 @@ impl Machine {
             let Some(set) = self.in_sync.sets.get(&self.me().shard).cloned() else { return };
             self.nodes[idx].in_sync.proposed = Some((stamp, cx.steady_ms));
             for link in self.answered_links(idx) {
-                self.send_heartbeat_with(cx, link, HeartbeatKind::Pong, vec![Extension::Proposal(set.clone())]);
+                self.send_heartbeat_with(
+                    cx,
+                    link,
+                    HeartbeatKind::Pong,
+                    vec![Extension::Proposal(set.clone())],
+                );
             }
         }
     }

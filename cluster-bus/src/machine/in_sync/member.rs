@@ -161,7 +161,9 @@ impl Machine {
         // silence timer only if the replication link is up, which means that this replica has accepted the master's
         // data. Otherwise, the timer runs out and this replica can take over.
         if log_end.is_some() || matches!(self.replication.master_link, MasterLinkState::Up { .. }) {
-            (watch.counted_ms, watch.silent_ms, watch.began_unix_ms) = (Some(cx.steady_ms), 0, cx.now_ms);
+            watch.counted_ms = Some(cx.steady_ms);
+            watch.silent_ms = 0;
+            watch.began_unix_ms = cx.now_ms;
         }
         watch.catches_up_at = watch.catches_up_at.or(log_end);
         self.check_caught_up();
@@ -241,7 +243,7 @@ impl Machine {
         }
         let silent_run = self.master_silent_ms().and(self.in_sync.watch.beat).and_then(|(run, _)| run);
         let predecessor = Some(Predecessor { id: self.nodes[old].id, silent_run });
-        (self.in_sync.watch, self.in_sync.is_intact) =
-            (MasterMonitor { predecessor, ..MasterMonitor::default() }, true);
+        self.in_sync.watch = MasterMonitor { predecessor, ..MasterMonitor::default() };
+        self.in_sync.is_intact = true;
     }
 }

@@ -67,7 +67,8 @@ pub(crate) struct InSyncState {
 
 impl InSyncState {
     pub(super) fn distrust_files(&mut self) {
-        (self.is_intact, self.is_rolled_back) = (false, true);
+        self.is_intact = false;
+        self.is_rolled_back = true;
     }
 
     /// Marks the dataset as intact, because an operator has accepted the loss of any missing writes.
@@ -129,7 +130,8 @@ impl Machine {
     /// Makes this master propose its set again, after its epoch has changed.
     pub(crate) fn propose_set_again(&mut self) {
         if let Some(master) = &mut self.in_sync.as_master {
-            (master.has_changed, master.stored) = (true, None);
+            master.has_changed = true;
+            master.stored = None;
         }
     }
 

@@ -1,7 +1,7 @@
 //! Atomic migrations. The simulator has the faults between Balas nodes. A stock peer is a node that is told of no migration.
 
 use super::*;
-use crate::{MigrationId, SlotSet, TransferStage, Transfer};
+use crate::{MigrationId, SlotSet, Transfer, TransferStage};
 
 const SOURCE: usize = 0;
 const TARGET: usize = 1;
@@ -105,7 +105,9 @@ fn slots_return_if_a_stock_target_does_not_claim_them_or_fails() {
 
 #[test]
 fn neither_side_waits_for_a_successor_that_knows_no_hand_over() {
-    for (replaced, other, stage) in [(TARGET, SOURCE, TransferStage::Withdrawn), (SOURCE, TARGET, TransferStage::Abandoned)] {
+    for (replaced, other, stage) in
+        [(TARGET, SOURCE, TransferStage::Withdrawn), (SOURCE, TARGET, TransferStage::Abandoned)]
+    {
         let mut cluster = Cluster::connected(3, 3);
         cluster.begin(TARGET, TransferStage::Importing);
         cluster.grant(false);

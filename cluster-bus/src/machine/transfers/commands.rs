@@ -6,7 +6,7 @@
 use super::TransferEntry;
 use crate::id::{MigrationId, NodeId};
 use crate::machine::{CommandError, Cx, Machine};
-use crate::transfer::{TransferStage, Transfer};
+use crate::transfer::{Transfer, TransferStage};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
@@ -53,7 +53,15 @@ impl Machine {
 
     fn is_undecided(&self, slot: Slot) -> bool {
         let stage = self.transfers.of_slot(slot).map(|transfer| transfer.stage);
-        !matches!(stage, None | Some(TransferStage::Left | TransferStage::Withdrawn | TransferStage::Taken | TransferStage::Abandoned))
+        !matches!(
+            stage,
+            None | Some(
+                TransferStage::Left
+                    | TransferStage::Withdrawn
+                    | TransferStage::Taken
+                    | TransferStage::Abandoned
+            )
+        )
     }
 
     /// Fails if the slot is part of an atomic migration, which rules out CLUSTER SETSLOT.
@@ -86,7 +94,8 @@ impl Machine {
         }
         let start = cx.out.len();
         self.transfers.entries.push(TransferEntry::new(transfer, cx.steady_ms));
-        (self.transfers.has_changed, self.todo.routing) = (true, true);
+        self.transfers.has_changed = true;
+        self.todo.routing = true;
         self.finish_call(cx, start);
         Ok(())
     }
@@ -136,7 +145,11 @@ impl Machine {
         }
         self.change_transfer(cx, name, &stages, |machine, cx, at| {
             let is_source = machine.transfers.entries[at].transfer.stage.is_source_side();
-            machine.set_stage(cx, at, if is_source { TransferStage::Withdrawn } else { TransferStage::Abandoned });
+            machine.set_stage(
+                cx,
+                at,
+                if is_source { TransferStage::Withdrawn } else { TransferStage::Abandoned },
+            );
         })
     }
 
@@ -150,7 +163,8 @@ impl Machine {
     /// Removes a finished migration. Requires: the replicas have confirmed its final stage, and this node has no keys
     /// in slots that it does not own.
     pub fn end_transfer(&mut self, cx: &mut Cx<'_>, name: &MigrationId) {
-        let stages = [TransferStage::Left, TransferStage::Withdrawn, TransferStage::Taken, TransferStage::Abandoned];
+        let stages =
+            [TransferStage::Left, TransferStage::Withdrawn, TransferStage::Taken, TransferStage::Abandoned];
         self.change_transfer(cx, name, &stages, |machine, _, at| {
             machine.transfers.entries.remove(at);
             machine.transfers.has_changed = true;

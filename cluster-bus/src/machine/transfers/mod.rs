@@ -29,7 +29,7 @@ mod shard;
 use super::node::NodeIdx;
 use super::{Cx, LogLevel, Machine, log, notice};
 use crate::id::{MigrationId, NodeId};
-use crate::transfer::{TransferStage, Transfer};
+use crate::transfer::{Transfer, TransferStage};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
@@ -96,12 +96,15 @@ impl TransferTable {
 
     /// Whether the target of a migration may take this slot.
     pub(super) fn has_offered(&self, slot: Slot) -> bool {
-        self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, TransferStage::Offered | TransferStage::Released))
+        self.of_slot(slot).is_some_and(|transfer| {
+            matches!(transfer.stage, TransferStage::Offered | TransferStage::Released)
+        })
     }
 
     /// Whether this shard may have taken this slot in a migration that has not ended.
     pub(super) fn may_have_taken(&self, slot: Slot) -> bool {
-        self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, TransferStage::Prepared | TransferStage::Taken))
+        self.of_slot(slot)
+            .is_some_and(|transfer| matches!(transfer.stage, TransferStage::Prepared | TransferStage::Taken))
     }
 
     pub(super) fn has_prepared(&self) -> bool {
@@ -216,9 +219,12 @@ impl Machine {
         let entry = &mut self.transfers.entries[at];
         let stage = entry.transfer.stage;
         log(cx, LogLevel::Debug, format!("Migration {} is at the stage {stage:?}", entry.transfer.name));
-        (entry.since_ms, entry.told_ms) = (cx.steady_ms, None);
-        (entry.confirmed, entry.is_known) = (Vec::new(), false);
-        (entry.is_answered, entry.has_source_left) = (false, false);
+        entry.since_ms = cx.steady_ms;
+        entry.told_ms = None;
+        entry.confirmed = Vec::new();
+        entry.is_known = false;
+        entry.is_answered = false;
+        entry.has_source_left = false;
         if matches!(stage, TransferStage::Left | TransferStage::Abandoned) {
             self.transfers.discarded.extend(entry.transfer.slots.iter());
         }
@@ -226,8 +232,14 @@ impl Machine {
         self.todo.routing = true;
         self.todo.save = true;
         // Use fsync for the stages that must survive a crash.
-        self.todo.fsync |=
-            matches!(stage, TransferStage::Offered | TransferStage::Left | TransferStage::Withdrawn | TransferStage::Prepared | TransferStage::Taken);
+        self.todo.fsync |= matches!(
+            stage,
+            TransferStage::Offered
+                | TransferStage::Left
+                | TransferStage::Withdrawn
+                | TransferStage::Prepared
+                | TransferStage::Taken
+        );
     }
 
     /// Advances all migrations. Runs at the end of every call into the state machine.
@@ -288,7 +300,9 @@ impl Machine {
             TransferStage::Offered if mine < all => Some(TransferStage::Left),
             TransferStage::Released if mine == 0 || theirs > 0 => Some(TransferStage::Left),
             TransferStage::Exporting if mine < all => Some(TransferStage::Withdrawn),
-            TransferStage::Exporting | TransferStage::Offered | TransferStage::Released if is_gone => Some(TransferStage::Withdrawn),
+            TransferStage::Exporting | TransferStage::Offered | TransferStage::Released if is_gone => {
+                Some(TransferStage::Withdrawn)
+            }
             TransferStage::Prepared if mine == all => Some(TransferStage::Taken),
             TransferStage::Importing | TransferStage::Prepared if is_gone => Some(TransferStage::Abandoned),
             TransferStage::Importing if theirs < all => Some(TransferStage::Abandoned),

@@ -7,7 +7,7 @@
 
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log};
-use crate::transfer::{TransferStage, Transfer};
+use crate::transfer::{Transfer, TransferStage};
 use crate::wire::{Extension, Header, HeartbeatKind};
 use protocol::slot_set::bitmap_has;
 
@@ -62,7 +62,8 @@ impl Machine {
         if entry.transfer.stage == TransferStage::Prepared {
             return self.take_slots(cx, at);
         }
-        (entry.is_answered, entry.has_source_left) = (false, true);
+        entry.is_answered = false;
+        entry.has_source_left = true;
         self.claim(cx, at);
     }
 
@@ -133,7 +134,9 @@ impl Machine {
         // its successor migrated them back. This node must not override that claim with a greater epoch.
         let has_them_again = theirs.slots.iter().any(|slot| bitmap_has(header.slots, slot));
         match (theirs.stage, own) {
-            (TransferStage::Abandoned, Some((at, TransferStage::Released, ..))) => self.set_stage(cx, at, TransferStage::Withdrawn),
+            (TransferStage::Abandoned, Some((at, TransferStage::Released, ..))) => {
+                self.set_stage(cx, at, TransferStage::Withdrawn)
+            }
             (TransferStage::Withdrawn, Some((at, TransferStage::Prepared, ..)))
             | (TransferStage::Released, Some((at, TransferStage::Importing, ..))) => {
                 self.set_stage(cx, at, TransferStage::Abandoned);
@@ -152,8 +155,13 @@ impl Machine {
                 self.todo.routing = true;
             }
             _ if !self.speaks_for_shard(cx) => {}
-            (TransferStage::Taken, None | Some((_, TransferStage::Left, true, _))) => return Some(TransferStage::Left),
-            (TransferStage::Prepared, Some((at, stage @ (TransferStage::Offered | TransferStage::Released), _, true))) => {
+            (TransferStage::Taken, None | Some((_, TransferStage::Left, true, _))) => {
+                return Some(TransferStage::Left);
+            }
+            (
+                TransferStage::Prepared,
+                Some((at, stage @ (TransferStage::Offered | TransferStage::Released), _, true)),
+            ) => {
                 // No need to save or replicate this step: after a restart or failover, `Offered` is treated as
                 // `Released`.
                 let entry = &mut self.transfers.entries[at];
@@ -163,7 +171,10 @@ impl Machine {
                 entry.told_ms = Some(cx.steady_ms);
                 return Some(TransferStage::Released);
             }
-            (TransferStage::Prepared, None | Some((_, TransferStage::Left | TransferStage::Withdrawn, true, _))) => {
+            (
+                TransferStage::Prepared,
+                None | Some((_, TransferStage::Left | TransferStage::Withdrawn, true, _)),
+            ) => {
                 // The migration is over on this side. Answer `Released` if the sender's shard already owns the slots,
                 // which happens if the sender's predecessor took them.
                 return Some(if are_senders { TransferStage::Released } else { TransferStage::Withdrawn });
@@ -184,7 +195,9 @@ impl Machine {
             (TransferStage::Released, None | Some((_, TransferStage::Abandoned, true, _))) if are_senders => {
                 return Some(TransferStage::Abandoned);
             }
-            (TransferStage::Released, None | Some((_, TransferStage::Taken, ..))) => return Some(TransferStage::Taken),
+            (TransferStage::Released, None | Some((_, TransferStage::Taken, ..))) => {
+                return Some(TransferStage::Taken);
+            }
             _ => {}
         }
         None
@@ -196,13 +209,15 @@ impl Machine {
         let stage = entry.transfer.stage;
         if self.nodes[sender].abilities.knows_transfers
             || entry.transfer.has_stock_peer
-            || !(matches!(stage, TransferStage::Released | TransferStage::Prepared) || self.awaits_source(entry))
+            || !(matches!(stage, TransferStage::Released | TransferStage::Prepared)
+                || self.awaits_source(entry))
             || self.peer_of(&entry.transfer) != Some(sender)
         {
             return;
         }
         let entry = &mut self.transfers.entries[at];
-        (entry.transfer.has_stock_peer, entry.disconnected_ms) = (true, Some(cx.steady_ms));
+        entry.transfer.has_stock_peer = true;
+        entry.disconnected_ms = Some(cx.steady_ms);
         // Slots that were already taken may have new writes, so this node must keep them by taking a greater epoch.
         entry.is_answered = stage == TransferStage::Taken;
         self.transfers.has_changed = true;

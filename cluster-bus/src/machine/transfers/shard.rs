@@ -4,7 +4,7 @@
 use super::TransferEntry;
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
-use crate::transfer::{TransferStage, Transfer};
+use crate::transfer::{Transfer, TransferStage};
 use crate::wire::{Extension, Header, HeartbeatKind};
 
 /// How long an asynchronous master waits for a replica to confirm a stage. The limit applies only while a majority of
@@ -66,7 +66,10 @@ impl Machine {
             self.todo.fsync |= is_new
                 && matches!(
                     transfer.stage,
-                    TransferStage::Offered | TransferStage::Left | TransferStage::Withdrawn | TransferStage::Prepared
+                    TransferStage::Offered
+                        | TransferStage::Left
+                        | TransferStage::Withdrawn
+                        | TransferStage::Prepared
                 );
             if let (TransferStage::Left, Some(target)) = (transfer.stage, self.peer_of(transfer)) {
                 // Assign the slots to the target now, because its claim may arrive later. Otherwise, this replica would
@@ -156,7 +159,8 @@ impl Machine {
                 TransferStage::Taken if !is_owner => TransferStage::Prepared,
                 stage => stage,
             };
-            (entry.is_held, entry.disconnected_ms) = (stage == TransferStage::Released, Some(cx.steady_ms));
+            entry.is_held = stage == TransferStage::Released;
+            entry.disconnected_ms = Some(cx.steady_ms);
             entry.transfer.stage = stage;
             self.begin_stage(cx, at);
         }

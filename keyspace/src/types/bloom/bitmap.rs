@@ -61,7 +61,8 @@ impl Segment {
 
     #[cold]
     fn or_shared(&mut self, at: usize, mask: u8) -> u8 {
-        let (old, changed) = (self.get(at), self.changes.as_ref().map_or(0, |changes| changes.len()));
+        let old = self.get(at);
+        let changed = self.changes.as_ref().map_or(0, |changes| changes.len());
         if old | mask == old {
             return old;
         }
@@ -177,7 +178,8 @@ impl Bitmap {
             };
             let len = part.len().min(bytes.len());
             part[..len].copy_from_slice(&bytes[..len]);
-            (at, bytes) = (at + len, &bytes[len..]);
+            at = at + len;
+            bytes = &bytes[len..];
         }
     }
 

@@ -33,8 +33,11 @@ impl BloomHeader {
         let (count, layer_count) = (long(rest)?, short(rest)?);
         let growth = GrowthPolicy::from_options(short(rest)?.into(), short(rest)?.into())?;
         let layer = |_| {
-            let (len, bits, count) = (long(rest)?, long(rest)?, long(rest)?);
-            let (error_rate, bits_per_item) = (f64::from_bits(long(rest)?), f64::from_bits(long(rest)?));
+            let len = long(rest)?;
+            let bits = long(rest)?;
+            let count = long(rest)?;
+            let error_rate = f64::from_bits(long(rest)?);
+            let bits_per_item = f64::from_bits(long(rest)?);
             let shape =
                 LayerParams { hashes: short(rest)?, capacity: long(rest)?, error_rate, bits_per_item, bits };
             (take(rest)? == [0] && shape.is_valid() && shape.bytes() == len).then_some((shape, count))
@@ -74,7 +77,8 @@ impl BloomValue {
             out.extend(number.to_le_bytes());
         }
         for Layer { shape, count, .. } in &self.layers {
-            let (error_rate, bits_per_item) = (shape.error_rate.to_bits(), shape.bits_per_item.to_bits());
+            let error_rate = shape.error_rate.to_bits();
+            let bits_per_item = shape.bits_per_item.to_bits();
             out.extend(
                 [shape.bytes(), shape.bits, *count, error_rate, bits_per_item].map(u64::to_le_bytes).concat(),
             );
@@ -102,7 +106,8 @@ impl BloomValue {
         let (index, at) = self.locate(cursor)?;
         let bitmap = &self.layers[index].bitmap;
         let len = bytes_max.min(bitmap.len() - at);
-        let (mut chunk, mut parts) = (Vec::with_capacity(len), bitmap.parts_from(at));
+        let mut chunk = Vec::with_capacity(len);
+        let mut parts = bitmap.parts_from(at);
         while chunk.len() < len {
             let part = parts.next()?;
             chunk.extend_from_slice(&part[..part.len().min(len - chunk.len())]);
@@ -111,7 +116,8 @@ impl BloomValue {
     }
 
     pub fn load_chunk(&mut self, cursor: u64, chunk: &[u8]) -> Result<(), LoadChunkError> {
-        let before = cursor.checked_sub(chunk.len() as u64).filter(|_| cursor > 0).ok_or(LoadChunkError::Cursor)?;
+        let before =
+            cursor.checked_sub(chunk.len() as u64).filter(|_| cursor > 0).ok_or(LoadChunkError::Cursor)?;
         let (index, at) = self.locate(before).ok_or(LoadChunkError::Position)?;
         let bitmap = &mut self.layers[index].bitmap;
         if chunk.len() > bitmap.len() - at {

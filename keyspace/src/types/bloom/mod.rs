@@ -11,7 +11,7 @@ mod layer;
 mod tests;
 
 pub use bitmap::{Bitmap, BitmapBuilder};
-pub use chunks::{LoadChunkError, HEADER_CURSOR, BloomHeader};
+pub use chunks::{BloomHeader, HEADER_CURSOR, LoadChunkError};
 pub use layer::{Layer, LayerParams};
 
 use super::allocated;

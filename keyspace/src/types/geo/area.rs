@@ -5,7 +5,9 @@
 //! boxes match Redis, because they determine the order of unsorted results, and the results near the
 //! poles.
 
-use super::{GeohashCell, EARTH_RADIUS_METERS, BoundingBox, LATITUDE_MAX, Point, Polygon, RADIANS_PER_DEGREE, STEPS};
+use super::{
+    BoundingBox, EARTH_RADIUS_METERS, GeohashCell, LATITUDE_MAX, Point, Polygon, RADIANS_PER_DEGREE, STEPS,
+};
 use crate::types::zset::ScoreRange;
 
 /// Half of the map's width at the equator.
@@ -187,7 +189,8 @@ fn steps(reach_meters: f64, latitude: f64) -> u32 {
     if reach_meters == 0.0 {
         return STEPS;
     }
-    let (mut meters, mut steps) = (reach_meters, 1);
+    let mut meters = reach_meters;
+    let mut steps = 1;
     while meters < MERCATOR_MAX_METERS {
         meters *= 2.0;
         steps += 1;

@@ -129,7 +129,8 @@ impl GeohashCell {
     }
 
     fn edges(&self) -> BoundingBox {
-        let (latitude, longitude) = (deinterleave(self.bits), deinterleave(self.bits >> 1));
+        let latitude = deinterleave(self.bits);
+        let longitude = deinterleave(self.bits >> 1);
         let parts = (1u64 << self.steps) as f64;
         let edge = |part: u32, most: f64| -most + f64::from(part) / parts * (most + most);
         BoundingBox {

@@ -16,20 +16,27 @@ impl Polygon {
     /// Returns the center from which distances are measured: the mean of the vertices in 3D space, projected onto the
     /// sphere.
     pub fn center(&self) -> Point {
-        let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
+        let mut x = 0.0;
+        let mut y = 0.0;
+        let mut z = 0.0;
         for Point { longitude, latitude } in self.vertices.iter().map(Point::radians) {
             x += latitude.cos() * longitude.cos();
             y += latitude.cos() * longitude.sin();
             z += latitude.sin();
         }
-        let (longitude, latitude) = (f64::atan2(y, x), f64::atan2(z, f64::sqrt(x * x + y * y)));
+        let longitude = f64::atan2(y, x);
+        let latitude = f64::atan2(z, f64::sqrt(x * x + y * y));
         Point { longitude: longitude / RADIANS_PER_DEGREE, latitude: latitude / RADIANS_PER_DEGREE }
     }
 
     /// Returns the smallest box that contains the polygon.
     pub(super) fn bounds(&self) -> BoundingBox {
-        let none =
-            BoundingBox { west: LONGITUDE_MAX, east: -LONGITUDE_MAX, south: LATITUDE_MAX, north: -LATITUDE_MAX };
+        let none = BoundingBox {
+            west: LONGITUDE_MAX,
+            east: -LONGITUDE_MAX,
+            south: LATITUDE_MAX,
+            north: -LATITUDE_MAX,
+        };
         self.vertices.iter().fold(none, |edges, vertex| BoundingBox {
             west: edges.west.min(vertex.longitude),
             east: edges.east.max(vertex.longitude),

@@ -114,7 +114,8 @@ impl PlainHash {
         if needs_table(flat) {
             let mut table = Builder::default();
             for [name, value] in flat.iter() {
-                let (mut name_text, mut value_text) = (itoa::Buffer::new(), itoa::Buffer::new());
+                let mut name_text = itoa::Buffer::new();
+                let mut value_text = itoa::Buffer::new();
                 table.push([name.text(&mut name_text), value.text(&mut value_text)]);
             }
             *self = PlainHash::Table(Box::new(table.build()));
@@ -137,7 +138,8 @@ impl PlainHash {
         limits: &Limits,
     ) -> usize {
         self.expect(fields.len(), limits);
-        let (mut bytes, mut longest) = (0usize, 0);
+        let mut bytes = 0usize;
+        let mut longest = 0;
         for (name, value) in fields {
             bytes = bytes.saturating_add(name.as_ref().len()).saturating_add(value.as_ref().len());
             longest = longest.max(name.as_ref().len()).max(value.as_ref().len());

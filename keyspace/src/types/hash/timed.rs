@@ -7,8 +7,8 @@ use super::timed_flat::ExpiringFlatHash;
 use super::timed_table::ExpiringHashTable;
 use crate::defragmenter::Defragmenter;
 use crate::types::Limits;
-use crate::types::flat::{FlatRecords, HASHTABLE_MAX_RECORDS};
 use crate::types::bytes::INLINE_MAX;
+use crate::types::flat::{FlatRecords, HASHTABLE_MAX_RECORDS};
 
 #[derive(Clone, Debug)]
 pub(super) enum ExpiringHash {
@@ -27,7 +27,9 @@ impl ExpiringHash {
         match plain {
             PlainHash::FlatRecords(flat) => ExpiringHash::FlatRecords(ExpiringFlatHash::of(flat)),
             // For a table that has shrunk this far, a second table and an expiry index would double the memory.
-            PlainHash::Table(table) if table.len() <= HASHTABLE_MAX_RECORDS && table.memory_bytes() <= INLINE_MAX => {
+            PlainHash::Table(table)
+                if table.len() <= HASHTABLE_MAX_RECORDS && table.memory_bytes() <= INLINE_MAX =>
+            {
                 let mut flat = FlatRecords::default();
                 flat.mark_as_hashtable();
                 for record in table.iter() {

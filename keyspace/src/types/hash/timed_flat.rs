@@ -119,7 +119,8 @@ impl ExpiringFlatHash {
     /// Sets a field's value and expiry. Returns `true` if the field is new.
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
         let place = self.records.locate(name).map(|(place, _)| place);
-        let (is_new, record) = (place.is_none(), [name, value].map(Element::of));
+        let is_new = place.is_none();
+        let record = [name, value].map(Element::of);
         self.replace_expiry(place.as_ref().map_or(self.len(), |place| place.index), at_ms);
         match place {
             Some(place) => self.records.replace(place, record),
@@ -144,8 +145,10 @@ impl ExpiringFlatHash {
     }
 
     fn replace_expiry(&mut self, record: usize, at_ms: Option<i64>) -> Option<i64> {
-        let (found, first_ms) = (self.search(record), self.first_ms());
-        let (old_ms, expiries) = (found.ok().map(|at| self.expiries[at].at_ms), &mut self.expiries);
+        let found = self.search(record);
+        let first_ms = self.first_ms();
+        let old_ms = found.ok().map(|at| self.expiries[at].at_ms);
+        let expiries = &mut self.expiries;
         match (found, at_ms) {
             (Ok(at), Some(at_ms)) => expiries[at].at_ms = at_ms,
             (Ok(at), None) => {

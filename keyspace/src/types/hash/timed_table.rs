@@ -162,7 +162,8 @@ impl ExpiringHashTable {
     pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
         /// The approximate cost of looking up a field by deadline, relative to reading one field in a sequential scan.
         const LOOKUP_COST: usize = 8;
-        let (lasting, overdue) = (self.lasting.iter().map(lasting_field), self.overdue_len(now_ms));
+        let lasting = self.lasting.iter().map(lasting_field);
+        let overdue = self.overdue_len(now_ms);
         if (self.expiring.len() - overdue) * LOOKUP_COST < self.expiring.len() {
             return Box::new(lasting.chain(self.by_deadline(overdue)));
         }

@@ -110,7 +110,8 @@ pub(super) fn runs(hll: &[u8]) -> impl Iterator<Item = Run> + '_ {
 /// Calls `visit` with each run and the index of its first register. Fails unless the runs cover exactly `REGISTERS`
 /// registers. `visit` never receives a run that extends past the last register.
 pub(super) fn each_run(hll: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corrupt> {
-    let (mut at, mut first) = (HEADER_BYTES, 0);
+    let mut at = HEADER_BYTES;
+    let mut first = 0;
     while at < hll.len() {
         let Some(run) = run_at(hll, at) else { return Err(Corrupt { offset: at }) };
         if first + run.len > REGISTERS {

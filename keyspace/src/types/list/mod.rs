@@ -395,7 +395,8 @@ fn absolute_index(index: i64, len: usize) -> Option<usize> {
 pub fn index_range(start: i64, stop: i64, len: usize) -> Range<usize> {
     let signed_len = i64::try_from(len).unwrap_or(i64::MAX);
     let absolute = |index: i64| if index < 0 { index.saturating_add(signed_len) } else { index };
-    let (start, stop) = (absolute(start).max(0), absolute(stop).min(signed_len - 1));
+    let start = absolute(start).max(0);
+    let stop = absolute(stop).min(signed_len - 1);
     if start > stop {
         return 0..0;
     }

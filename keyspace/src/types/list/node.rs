@@ -114,8 +114,11 @@ impl Node {
         if lzf::compress_tightly(&self.to_bytes(), present_bytes.saturating_sub(MIN_SAVED_BYTES), &mut bytes)
         {
             // Copy instead of shrinking the vector, which could keep an oversized allocation.
-            self.0 =
-                Repr::Blob(Arc::new(NodeBytes { bytes: bytes.as_slice().into(), listpack_len, original_bytes }));
+            self.0 = Repr::Blob(Arc::new(NodeBytes {
+                bytes: bytes.as_slice().into(),
+                listpack_len,
+                original_bytes,
+            }));
         }
     }
 
@@ -238,8 +241,9 @@ impl PackedNode {
 
     /// Creates a node from `elements`. `expected_bytes` is the capacity to preallocate.
     pub fn of<'a>(elements: impl Iterator<Item = Element<'a>>, expected_bytes: usize) -> PackedNode {
-        let (mut chunk, mut len, mut listpack_bytes) =
-            (Chunk::with_capacity(expected_bytes), 0, listpack::EMPTY_BYTES);
+        let mut chunk = Chunk::with_capacity(expected_bytes);
+        let mut len = 0;
+        let mut listpack_bytes = listpack::EMPTY_BYTES;
         for element in elements {
             chunk.push_back(element);
             len += 1;

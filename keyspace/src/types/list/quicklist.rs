@@ -89,7 +89,8 @@ fn node_of(element: &[u8], limits: &Limits, room_bytes: usize) -> Node {
 /// [`NodeLimit::memory_bytes`] is ignored, because compression changes the allocation size anyway.
 fn try_insert(node: &mut Node, index: usize, text: &[u8], limits: &Limits, compresses: bool) -> bool {
     let Some(packed) = node.packed_mut().filter(|_| !is_plain(text, limits)) else { return false };
-    let (limit, element) = (NodeLimit::of(limits), Element::of(text));
+    let limit = NodeLimit::of(limits);
+    let element = Element::of(text);
     let has_room = !limit
         .is_exceeded(packed.listpack_bytes() + text.len() + ENTRY_OVERHEAD, packed.len() + 1)
         && (packed.byte_len() + chunk::element_len(element) <= limit.memory_bytes() || compresses);
@@ -175,7 +176,8 @@ impl Quicklist {
         mut visit: impl FnMut(Element<'_>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let first = if from == End::Head { indices.clone().next() } else { indices.clone().next_back() };
-        let (mut next, mut rest) = (first.and_then(|first| self.locate(first)), indices.len());
+        let mut next = first.and_then(|first| self.locate(first));
+        let mut rest = indices.len();
         while let Some(Cursor { node, offset }) = next {
             let part = match from {
                 End::Head => offset..self.nodes[node].len().min(offset + rest),
@@ -198,7 +200,8 @@ impl Quicklist {
     /// Restores the compression invariant after a change. Checks the nodes in `changed`, and any nodes that moved into
     /// or out of the uncompressed region at either end. `old_count` is the number of nodes before the change.
     fn finish_change(&mut self, changed: Range<usize>, old_count: usize) {
-        let (depth, count) = (self.compress_depth, self.nodes.len());
+        let depth = self.compress_depth;
+        let count = self.nodes.len();
         if self.nodes.capacity() > 4 * count + LONG_NODES {
             self.nodes.shrink_to(2 * count);
         }
@@ -271,7 +274,8 @@ impl Quicklist {
 
     pub fn push(&mut self, end: End, element: &[u8], limits: &Limits) {
         let compresses = self.compress_depth > 0;
-        let (is_long, mut room_bytes) = (self.nodes.len() >= LONG_NODES, 0);
+        let is_long = self.nodes.len() >= LONG_NODES;
+        let mut room_bytes = 0;
         if let Some(node) = self.outermost(end) {
             let index = if end == End::Head { 0 } else { node.len() };
             if try_insert(node, index, element, limits, compresses) {
@@ -303,7 +307,8 @@ impl Quicklist {
 
     /// Removes `count` elements at one end.
     pub fn trim(&mut self, end: End, count: usize) {
-        let (mut rest, old_count) = (count, self.nodes.len());
+        let mut rest = count;
+        let old_count = self.nodes.len();
         self.len -= count;
         while rest > 0
             && let Some(node) = self.outermost(end)
@@ -341,7 +346,8 @@ impl Quicklist {
     /// Replaces the element at `index`, which must exist.
     pub fn replace(&mut self, index: usize, element: &[u8], limits: &Limits) {
         let Some(at) = self.locate(index) else { return };
-        let (large, old_count) = (is_plain(element, limits), self.nodes.len());
+        let large = is_plain(element, limits);
+        let old_count = self.nodes.len();
         match self.nodes[at.node].packed_mut() {
             Some(packed) if !large && packed.listpack_bytes() + element.len() <= listpack::MAX_SAFE_BYTES => {
                 packed.remove(at.offset..at.offset + 1);
@@ -471,7 +477,9 @@ impl Quicklist {
         let count = self.nodes.len();
         let index_of = |step| if from == End::Head { step } else { count - 1 - step };
         // Move the surviving nodes toward `from`, so that the emptied ones are contiguous and can be drained together.
-        let (mut visited, mut kept, mut removed) = (0, 0, 0);
+        let mut visited = 0;
+        let mut kept = 0;
+        let mut removed = 0;
         while visited < count && removed < most {
             let index = index_of(visited);
             let found = self.nodes[index].matches(from, most - removed, text);

@@ -18,13 +18,15 @@ impl BigUint {
     /// Parses ASCII digits.
     pub(super) fn from_digits<'a>(digits: impl Iterator<Item = &'a u8>) -> Self {
         let mut big = BigUint { words: Vec::new() };
-        let (mut chunk, mut scale) = (0, 1);
+        let mut chunk = 0;
+        let mut scale = 1;
         for &digit in digits {
             chunk = chunk * 10 + u32::from(digit - b'0');
             scale *= 10;
             if scale == 1_000_000_000 {
                 big.multiply_add(scale, chunk);
-                (chunk, scale) = (0, 1);
+                chunk = 0;
+                scale = 1;
             }
         }
         big.multiply_add(scale, chunk);

@@ -50,7 +50,8 @@ impl LongDouble {
     pub fn from_f64(value: f64) -> Self {
         const MANTISSA_BITS: u32 = 52;
         let bits = value.abs().to_bits();
-        let (biased, fraction) = ((bits >> MANTISSA_BITS) as i32, bits & ((1 << MANTISSA_BITS) - 1));
+        let biased = (bits >> MANTISSA_BITS) as i32;
+        let fraction = bits & ((1 << MANTISSA_BITS) - 1);
         let magnitude = match biased {
             0x7ff => Magnitude::Infinite,
             0 => Magnitude::Finite { mantissa: fraction, exponent: -1074 },
@@ -131,7 +132,8 @@ fn append_fixed(out: &mut Vec<u8>, mantissa: u64, shift: u32) {
     let rest = mantissa - integer.checked_shl(shift).unwrap_or(0);
     let mut fraction = round_shift(u128::from(rest) * u128::from(FRACTION_SCALE), false, shift) as u64;
     if fraction == FRACTION_SCALE {
-        (integer, fraction) = (integer + 1, 0);
+        integer = integer + 1;
+        fraction = 0;
     }
     out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
     if fraction > 0 {
@@ -163,8 +165,8 @@ fn round_shift(value: u128, sticky: bool, shift: u32) -> u128 {
 fn round(value: u128, sticky: bool, exponent: i32) -> Magnitude {
     let top = 128 - value.leading_zeros() as i32;
     let shift = (top - 64).max(MIN_EXPONENT.saturating_sub(exponent)).max(0);
-    let (mut mantissa, mut exponent) =
-        (round_shift(value, sticky, shift as u32), exponent.saturating_add(shift));
+    let mut mantissa = round_shift(value, sticky, shift as u32);
+    let mut exponent = exponent.saturating_add(shift);
     if mantissa >> 64 != 0 {
         mantissa >>= 1;
         exponent += 1;
@@ -245,7 +247,8 @@ fn parse_short<'a>(mut digits: impl Iterator<Item = &'a u8>, exponent: i32) -> O
     }
     // The scaled dividend has 128 bits and the divisor at most 60, so the quotient has enough bits to round correctly
     // to a 64-bit mantissa.
-    let (divisor, shift) = (10u128.pow(exponent.unsigned_abs()), dividend.leading_zeros());
+    let divisor = 10u128.pow(exponent.unsigned_abs());
+    let shift = dividend.leading_zeros();
     let scaled = dividend << shift;
     Some(round(scaled / divisor, !scaled.is_multiple_of(divisor), -(shift as i32)))
 }

@@ -37,7 +37,8 @@ impl<const PARTS: usize> Builder<PARTS> {
             ends = self.sort_by_bucket();
         }
         let mut table = PackedTable { len: self.places.len(), ..PackedTable::default() };
-        let (mut records, mut start) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut start = 0;
         for (index, end) in ends.into_iter().enumerate() {
             let places = self.places[start..end].iter();
             records.extend(places.map(|place| (tag_of(place.hash), self.record(place).0)));

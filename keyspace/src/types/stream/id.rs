@@ -51,7 +51,8 @@ impl StreamId {
     /// Formats the ID into `buffer`. A faster equivalent of [`Display`](fmt::Display).
     pub fn text(self, buffer: &mut [u8; Self::TEXT_LEN]) -> &[u8] {
         let (mut ms, mut seq) = (itoa::Buffer::new(), itoa::Buffer::new());
-        let (ms, seq) = (ms.format(self.ms).as_bytes(), seq.format(self.seq).as_bytes());
+        let ms = ms.format(self.ms).as_bytes();
+        let seq = seq.format(self.seq).as_bytes();
         let len = ms.len() + 1 + seq.len();
         buffer[..ms.len()].copy_from_slice(ms);
         buffer[ms.len()] = b'-';

@@ -247,7 +247,8 @@ pub fn content_id(fields: &[(&[u8], &[u8])]) -> [u8; 16] {
             xors[half] ^= bits;
         }
     }
-    let (low, high) = (sums[0] ^ xors[1].rotate_left(1), sums[1] ^ xors[0].rotate_left(1));
+    let low = sums[0] ^ xors[1].rotate_left(1);
+    let high = sums[1] ^ xors[0].rotate_left(1);
     (u128::from(high) << 64 | u128::from(low)).to_le_bytes()
 }
 

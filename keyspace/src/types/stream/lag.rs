@@ -7,7 +7,7 @@
 //! **Invariant:** the lag is either unknown or equal to the number of entries that the group can still read. The one
 //! exception is a wrong ENTRIESREAD argument, which skews the lag until the group has read the last entry.
 
-use super::{Group, StreamInner, StreamId, StreamMetadata, StreamValue, forward};
+use super::{Group, StreamId, StreamInner, StreamMetadata, StreamValue, forward};
 
 impl StreamValue {
     /// Returns the position of an ID, if it is known without counting.

@@ -21,7 +21,7 @@ mod references;
 
 pub use group::{Consumer, ConsumerId, Group, GroupLoadError, GroupLoader, PendingEntry};
 pub use id::{IdError, NewId, StreamId};
-pub use idempotency::{IdmpState, IdmpCounters, IdmpLimits, IdmpKey, content_id};
+pub use idempotency::{IdmpCounters, IdmpKey, IdmpLimits, IdmpState, content_id};
 pub use node::{Entry, Fields, Node};
 pub use read::{AutoClaimOptions, AutoClaimResult, ClaimOptions, ClaimOutcome, DeletedEntry, NackMode};
 pub use references::{AcksByGroup, ReferencePolicy, TrimResult};
@@ -31,7 +31,7 @@ use crate::defragmenter::{Defragmenter, MAX_TREE_LEN};
 use crate::types::listpack::Listpack;
 use crate::types::value_type::ValueType;
 use names::NameMap;
-use nodes::{NodeRange, NodeMap};
+use nodes::{NodeMap, NodeRange};
 use std::fmt;
 use std::iter::{Peekable, Rev};
 use std::ops::{Bound, RangeBounds};
@@ -251,7 +251,8 @@ impl ValueType for StreamValue {
         // position `at` packs the group's index (top 32 bits), the tree's index (next 32 bits) and a rank in that tree
         // (low 64 bits).
         defragmenter.part(|defragmenter, at| {
-            let (number, position) = ((at >> 96) as usize, ((at >> 64) as u32 as usize, at as u64 as usize));
+            let number = (at >> 96) as usize;
+            let position = ((at >> 64) as u32 as usize, at as u64 as usize);
             defragmenter.spend(number / 16);
             let group = groups.values_mut().take(MAX_TREE_LEN).nth(number)?;
             let group = if position == (0, 0) { defragmenter.boxed(group) } else { group };
@@ -361,7 +362,8 @@ impl StreamValue {
     pub fn trim(&mut self, trim: &TrimOptions) -> u64 {
         let mut removed = 0;
         while let Some((&master, node)) = self.inner.nodes.first() {
-            let (len, live) = (self.inner.marks.len, node.live());
+            let len = self.inner.marks.len;
+            let live = node.live();
             if matches!(trim.to, TrimStrategy::MaxLen(max) if len <= max) {
                 break;
             }
@@ -628,7 +630,8 @@ impl StreamValue {
 impl StreamValue {
     /// Applies the currently configured IDMP limits to a new stream.
     pub fn inherit_idmp_limits(&mut self, limits: &Limits) {
-        let (duration_seconds, max_size) = (limits.stream_idmp_duration_seconds, limits.stream_idmp_max_size);
+        let duration_seconds = limits.stream_idmp_duration_seconds;
+        let max_size = limits.stream_idmp_max_size;
         let limits =
             Some(IdmpLimits { duration_seconds, max_size }).filter(|&limits| limits != IdmpLimits::DEFAULT);
         self.inner.idempotency = limits.map(|limits| Box::new(IdmpState::new(limits)));

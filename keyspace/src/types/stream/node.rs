@@ -62,7 +62,8 @@ impl<'a> Entry<'a> {
     /// Returns the fields and values in their original order.
     #[inline]
     pub fn fields(&self) -> Fields<'a> {
-        let (mut names, mut values) = ((self.flags & SAME_FIELDS != 0).then_some(self.master), self.rest);
+        let mut names = (self.flags & SAME_FIELDS != 0).then_some(self.master);
+        let mut values = self.rest;
         let left = take_count(names.as_mut().unwrap_or(&mut values));
         Fields { names, values, left }
     }
@@ -215,7 +216,8 @@ impl<'a> EntryWriter<'a> {
     /// listpack; it is needed only to track the listpack's size.
     fn finish(&mut self, node: &mut Node, final_count: usize) {
         let long_bytes: usize = self.long.iter().map(|(_, text)| text.len()).sum();
-        let (mut out, mut copied) = (node.chunk.push_string(self.bytes.len() + long_bytes), 0);
+        let mut out = node.chunk.push_string(self.bytes.len() + long_bytes);
+        let mut copied = 0;
         for (at, text) in self.long.drain(..) {
             for part in [&self.bytes[copied..at], text] {
                 out[..part.len()].copy_from_slice(part);
@@ -226,14 +228,16 @@ impl<'a> EntryWriter<'a> {
         out.copy_from_slice(&self.bytes[copied..]);
         node.listpack_bytes += self.listpack_bytes + int_entry_len(final_count as i64);
         self.bytes.clear();
-        (self.elements, self.listpack_bytes) = (0, 0);
+        self.elements = 0;
+        self.listpack_bytes = 0;
     }
 }
 
 impl Node {
     /// Creates a node with a master entry for these fields, but without entries.
     pub fn new<F: AsRef<[u8]>, V>(fields: &[(F, V)], capacity_bytes: usize) -> Self {
-        let (mut node, mut master) = (Node::with_capacity(capacity_bytes), EntryWriter::new());
+        let mut node = Node::with_capacity(capacity_bytes);
+        let mut master = EntryWriter::new();
         master.field_count(fields.len());
         fields.iter().for_each(|(name, _)| master.element(Element::of(name.as_ref())));
         master.finish(&mut node, 0);
@@ -306,7 +310,8 @@ impl Node {
     /// Marks leading entries as deleted while the predicate `goes` returns true, and returns how many were newly
     /// marked. The predicate also sees entries that are already deleted.
     pub fn delete_front(&mut self, master: StreamId, goes: impl FnMut(&Entry<'_>) -> bool) -> u64 {
-        let (mut pos, mut deleted) = (self.chunk.start(), 0);
+        let mut pos = self.chunk.start();
+        let mut deleted = 0;
         for _ in 0..self.entries(master).take_while(goes).count() {
             pos = self.chunk.after(pos, 1);
             deleted += u64::from(self.mark_deleted(pos));
@@ -381,7 +386,8 @@ impl Node {
         if pack.byte_len() > 2 * MAX_NODE_BYTES {
             return None;
         }
-        let (mut node, mut entry) = (Node::with_capacity(pack.byte_len()), EntryWriter::new());
+        let mut node = Node::with_capacity(pack.byte_len());
+        let mut entry = EntryWriter::new();
         let iter = &mut pack.iter();
         (node.live, node.deleted) = (unsigned(iter)?, unsigned(iter)?);
         let master_fields = unsigned(iter)? as usize;

@@ -18,7 +18,8 @@ pub(super) struct QueueKey {
 
 impl QueueKey {
     fn of(id: StreamId, pending: &PendingEntry) -> QueueKey {
-        let (is_owned, delivery_time_ms) = (!pending.is_released(), pending.delivery_time_ms);
+        let is_owned = !pending.is_released();
+        let delivery_time_ms = pending.delivery_time_ms;
         QueueKey { is_owned, delivery_time_ms, sequence: pending.sequence, id }
     }
 }

@@ -22,7 +22,8 @@ pub(super) fn nodes_for(others: &NodeMap, id: StreamId) -> u64 {
     let end_of_key = 1 + u64::from(shared + 1 < KEY_BYTES);
 
     // Find the keys whose first `shared` bytes match those of `id`.
-    let (key, rest) = (to_integer(id), u128::MAX >> (8 * shared));
+    let key = to_integer(id);
+    let rest = u128::MAX >> (8 * shared);
     let mut alike = others.range(to_id(key & !rest)..=to_id(key | rest)).map(|(&other, _)| other);
     let Some(first) = alike.next() else { return end_of_key };
     let last = alike.next_back();

@@ -4,7 +4,7 @@
 //! therefore reports all entries that it has changed.
 
 use super::group::{ConsumerId, Group};
-use super::{Entry, EntryFinder, StreamInner, MAX_COUNT, PendingEntry, StreamId, StreamValue, forward};
+use super::{Entry, EntryFinder, MAX_COUNT, PendingEntry, StreamId, StreamInner, StreamValue, forward};
 
 /// XAUTOCLAIM checks at most this many pending entries for each entry that it may return.
 const ATTEMPTS_PER_ENTRY: usize = 10;
@@ -167,12 +167,14 @@ impl StreamValue {
         let group = groups.get_mut(group)?;
         let consumer = group.id_of(consumer)?;
         let Some(start) = group.last_id.next() else { return Some(group) };
-        let (mut delivered, mut last_id) = (0, start);
+        let mut delivered = 0;
+        let mut last_id = start;
         for entry in forward(nodes, start).filter(|entry| entry.id >= start && !entry.is_deleted()) {
             if ack {
                 group.assign(entry.id, consumer, now_ms, 1);
             }
-            (delivered, last_id) = (delivered + 1, entry.id);
+            delivered = delivered + 1;
+            last_id = entry.id;
             if !visit(&entry) || delivered == count {
                 break;
             }
@@ -307,7 +309,8 @@ impl Group {
         let pending = *self.pending(id)?;
         let owner = (!pending.is_released()).then(|| self.owner(&pending).to_vec());
         self.acknowledge(id);
-        let (delivery_time_ms, delivery_count) = (pending.delivery_time_ms, pending.delivery_count);
+        let delivery_time_ms = pending.delivery_time_ms;
+        let delivery_count = pending.delivery_count;
         Some(DeletedEntry { owner, delivery_time_ms, delivery_count })
     }
 }

@@ -110,7 +110,8 @@ impl PatchedString {
 
     /// Like [`PatchedString::bytes`], but yields a sequence of non-empty slices instead of copying.
     pub fn pieces(&self, mut range: Range<usize>) -> impl Iterator<Item = &[u8]> {
-        let (base, mut changed) = (self.base_bytes(), self.changed.range(blocks_of(&range)).peekable());
+        let base = self.base_bytes();
+        let mut changed = self.changed.range(blocks_of(&range)).peekable();
         std::iter::from_fn(move || {
             let number = range.clone().next()? / BLOCK;
             let piece = if let Some((_, block)) = changed.next_if(|(next, _)| **next == number) {

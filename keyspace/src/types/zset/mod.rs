@@ -202,7 +202,8 @@ impl ZSetValue {
         check_unique(&pack, 2)?;
         let (mut in_order, mut last) = (true, None::<(f64, Cow<'_, [u8]>)>);
         for (member, score) in Pairs::of(&pack) {
-            let (member, score) = (member.to_text(), pack::score_of(score));
+            let member = member.to_text();
+            let score = pack::score_of(score);
             if score.is_nan() {
                 return Err(Corrupt { offset: 0 });
             }

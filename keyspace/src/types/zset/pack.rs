@@ -76,7 +76,8 @@ pub(super) fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
         let mut buffer = itoa::Buffer::new();
         bound.is_before(score_of(score), || member.text(&mut buffer))
     };
-    let (mut rest, mut skipped) = (Pairs::of(pack), 0);
+    let mut rest = Pairs::of(pack);
+    let mut skipped = 0;
     // Skipping an element is cheaper than parsing its score, so for a score bound, test only every `STEP`th element.
     // This does not work for a lexicographic bound: if scores differ, the members are not in lexicographic order, so
     // skipping could miss the element at which Redis' linear scan stops.
@@ -87,7 +88,8 @@ pub(super) fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
         }
         let mut ahead = rest.clone();
         while ahead.nth(STEP - 1).is_some_and(is_before) {
-            (rest, skipped) = (ahead.clone(), skipped + STEP);
+            rest = ahead.clone();
+            skipped = skipped + STEP;
         }
     }
     skipped + rest.take_while(|&pair| is_before(pair)).count()

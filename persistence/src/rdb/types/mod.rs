@@ -15,10 +15,10 @@ mod zset;
 /// Names that every codec imports.
 mod prelude {
     pub(super) use super::Codec;
-    pub(super) use crate::streaming_buffer::StreamingBuffer;
     pub(super) use crate::rdb::decode::{Decoder, RdbType, Value};
     pub(super) use crate::rdb::format::kind;
     pub(super) use crate::rdb::{Dialect, Encoder, Feature, RdbError};
+    pub(super) use crate::streaming_buffer::StreamingBuffer;
     pub(super) use std::io::Read;
 }
 

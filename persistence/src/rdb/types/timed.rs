@@ -49,7 +49,8 @@ pub(super) fn plain_payload(
     compress: bool,
     append: impl FnOnce(&Encoder, &mut StreamingBuffer<'_, '_>),
 ) -> Vec<u8> {
-    let (dialect, mut payload) = (Dialect::Redis70, vec![kind]);
+    let dialect = Dialect::Redis70;
+    let mut payload = vec![kind];
     let encoder = Encoder::new(EncodeOptions { dialect, compress, ..EncodeOptions::default() });
     append(&encoder, &mut StreamingBuffer::whole(&mut payload));
     append_footer(&mut payload, dialect);

@@ -1,12 +1,12 @@
 //! Assigns a column to each property, and decides whether to read it from the index or from the key.
 
-use crate::aggregate::inputs::{IndexSource, ColumnSources, KeyColumn, KeySource};
 use crate::aggregate::column_usage::FirstUse;
+use crate::aggregate::inputs::{ColumnSources, IndexSource, KeyColumn, KeySource};
 use crate::aggregate::syntax::bare;
 use crate::aggregate::table::ReplyColumn;
 use crate::aggregate::top::SortKey;
 use crate::arguments::{Args, Cursor};
-use crate::definition::{Definition, FieldKind, KeyType, FieldPath};
+use crate::definition::{Definition, FieldKind, FieldPath, KeyType};
 use crate::error::Error;
 use crate::limits;
 use std::collections::BTreeMap;

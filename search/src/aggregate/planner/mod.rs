@@ -6,7 +6,7 @@ mod reduce;
 
 use super::groups::GroupByClause;
 use super::inputs::{IndexSource, KeySource};
-use super::stage::{Stage, TerminalStep, Step};
+use super::stage::{Stage, Step, TerminalStep};
 use super::syntax::{AggregateArgs, Clause, ReduceClause, alias, bare};
 use super::table::ReplyColumn;
 use super::top::{SortAndLimit, SortKey};
@@ -14,7 +14,7 @@ use super::{Aggregation, column_usage};
 use crate::arguments::{Args, Cursor};
 use crate::definition::Definition;
 use crate::error::Error;
-use crate::expression::{Expression, UnresolvedName, Operand, Value};
+use crate::expression::{Expression, Operand, UnresolvedName, Value};
 use crate::limits;
 use crate::node_options::check_limit;
 use crate::options::Options;
@@ -72,11 +72,13 @@ pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Re
     planner.set_widths();
     let Planner { columns: ColumnResolver { mut inputs, list: columns, .. }, stages, .. } = planner;
     inputs.fields = request.fields(definition);
-    inputs
-        .schedule(&column_usage::of_columns(&stages, |column| !matches!(columns.get(column), Some(ReplyColumn::Hidden))));
+    inputs.schedule(&column_usage::of_columns(&stages, |column| {
+        !matches!(columns.get(column), Some(ReplyColumn::Hidden))
+    }));
     let args_for_keys = (syntax.cursor.is_some() && has_independent_rows && !inputs.from_key.is_empty())
         .then(|| syntax.search.iter().copied().chain([&b"LOAD"[..], b"1", b"__key"]).collect());
-    let is_counted = syntax.is_counted || matches!(stages[0].end, TerminalStep::Select(SortAndLimit { end: 0, .. }));
+    let is_counted =
+        syntax.is_counted || matches!(stages[0].end, TerminalStep::Select(SortAndLimit { end: 0, .. }));
     let mut whole = Aggregation {
         request,
         inputs,
@@ -226,9 +228,11 @@ impl<'a> Planner<'a> {
             // A LIMIT on unordered rows is free to choose which rows it keeps, so fold this sort into the preceding
             // LIMIT and keep the top rows.
             [Stage { end: TerminalStep::Select(limit), .. }]
-            | [.., Stage { end: TerminalStep::Group(_), .. }, Stage { end: TerminalStep::Select(limit), .. }]
-                if limit.keys.is_empty() && self.steps.is_empty() =>
-            {
+            | [
+                ..,
+                Stage { end: TerminalStep::Group(_), .. },
+                Stage { end: TerminalStep::Select(limit), .. },
+            ] if limit.keys.is_empty() && self.steps.is_empty() => {
                 (limit.keys, limit.end) = (keys, limit.end.min(limit.start.saturating_add(max)));
                 Ok(())
             }

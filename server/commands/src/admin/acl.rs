@@ -4,7 +4,7 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::common::score;
 use crate::exec::permissions::database_scope;
-use acl::{DatabaseScope, AllowedDatabases, Rules, Selector, User, explain};
+use acl::{AllowedDatabases, DatabaseScope, Rules, Selector, User, explain};
 use command_table::secrets::{self, SecretArgs};
 use command_table::{Acl, Command, table};
 use protocol::ArgVec;

@@ -3,7 +3,9 @@
 mod text;
 
 use crate::exec::Cx;
-use crate::metrics::{RequesterKind, MetricsContext, clients, cluster, commands, keyspace, memory, migration, persistence};
+use crate::metrics::{
+    MetricsContext, RequesterKind, clients, cluster, commands, keyspace, memory, migration, persistence,
+};
 use crate::metrics::{history, replication, search, sentinel, server, setup, stats, tls, users};
 use protocol::ReplyError;
 use session::SessionFlags;
@@ -91,7 +93,8 @@ pub(super) fn info<'a>(
     if SECTIONS.iter().filter(is_shown).any(|section| section.names[0] == "keyspace") {
         cx.stop_other_threads()?;
     }
-    let reader = if cx.session.is(SessionFlags::SENTINEL) { RequesterKind::Sentinel } else { RequesterKind::Client };
+    let reader =
+        if cx.session.is(SessionFlags::SENTINEL) { RequesterKind::Sentinel } else { RequesterKind::Client };
     let source = MetricsContext {
         server: cx.server,
         settings: cx.settings,

@@ -347,7 +347,8 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         } else if is("capa") && value == replication::CAPABILITY.as_bytes() {
             // Assume the Redis 7.4 formats for a Balas replica. Every Balas release can read them, and they can carry
             // the extra state that Balas saves for streams.
-            (handshake.is_balas, handshake.dialect) = (true, Some(Dialect::Redis74));
+            handshake.is_balas = true;
+            handshake.dialect = Some(Dialect::Redis74);
             reply = replication::CAPABLE_REPLY;
         } else if is("version") {
             let unknown = || ReplyError::new([b"ERR Unrecognized version format: ", value].concat());

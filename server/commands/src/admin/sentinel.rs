@@ -9,7 +9,7 @@ use os::log;
 use protocol::number::parse_i64;
 use protocol::{Reply, glob};
 use sentinel::{
-    Address, CommandError, InstanceFields, GlobalOptions, MasterConf, PendingScript, SimulatedFailures,
+    Address, CommandError, GlobalOptions, InstanceFields, MasterConf, PendingScript, SimulatedFailures,
     UnresolvedMasterError,
 };
 

@@ -29,7 +29,11 @@ pub(super) struct ResolvedCommand {
 
 impl ResolvedCommand {
     #[inline(always)]
-    fn new(scripts: &ScriptingState, command: &'static Command, invocation: &Invocation<'_>) -> ResolvedCommand {
+    fn new(
+        scripts: &ScriptingState,
+        command: &'static Command,
+        invocation: &Invocation<'_>,
+    ) -> ResolvedCommand {
         let argv = invocation.argv;
         let target = match command {
             c if c.one_key_first => SlotTarget::One(invocation.slot.unwrap_or_else(|| Slot::of(argv.get(1)))),
@@ -339,7 +343,12 @@ fn runs_script(session: &Session, command: &Command) -> bool {
 }
 
 /// Whether a command, or the transaction that it runs, calls a function whose library keeps state between calls.
-fn calls_library_with_state(scripts: &ScriptingState, session: &Session, command: &Command, argv: Argv<'_>) -> bool {
+fn calls_library_with_state(
+    scripts: &ScriptingState,
+    session: &Session,
+    command: &Command,
+    argv: Argv<'_>,
+) -> bool {
     let calls = |command: &Command, argv: Argv<'_>| {
         command.has(Flags::RUNS_FUNCTION)
             && scripts.libraries.find(argv.get(1)).is_some_and(|(library, _)| library.keeps_state)

@@ -113,7 +113,9 @@ impl<'a> Cx<'a> {
             return;
         }
         let (batch, later_batches) = self.later_batches.add(self.batch, self.server, self.now_ms);
-        (self.settings, self.batch, self.later_batches) = (&batch.settings, batch, later_batches);
+        self.settings = &batch.settings;
+        self.batch = batch;
+        self.later_batches = later_batches;
         let store::LookupRules { access, tracks_modification_time, notify, .. } = batch.rules_for_writes();
         self.keys.replace_rules(store::LookupRules {
             access,

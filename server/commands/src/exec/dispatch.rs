@@ -17,7 +17,9 @@ use keyspace::hash::hash;
 use node::Server;
 use os::{Shrink, clock};
 use protocol::{Argv, Reply, Slot};
-use session::{Delivery, ExclusiveAccess, LargeArguments, Mail, Mailboxes, Session, SessionFlags, WaitCondition};
+use session::{
+    Delivery, ExclusiveAccess, LargeArguments, Mail, Mailboxes, Session, SessionFlags, WaitCondition,
+};
 use stats::ThreadStats;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use node::Server;
 use os::log;
 use persistence::aof::PlannedFile;
 use persistence::json_writers::{
-    AofPosition, BaseOrigin, AofBoundaries, OriginHints, ReplayMode, name_of, note,
+    AofBoundaries, AofPosition, BaseOrigin, OriginHints, ReplayMode, name_of, note,
 };
 use persistence::rdb::{Dialect, Reader, has_magic};
 use persistence::storage::Storage;

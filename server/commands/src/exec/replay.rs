@@ -92,7 +92,8 @@ impl<'a, S: Storage> Loader<'a, S> {
 
     /// Loads the files of an AOF. Returns the last seal, and whether it is in the last INCR file.
     fn load_files(&self, files: &[PlannedFile]) -> Result<(Option<Seal>, bool), LoadError> {
-        let (mut seal, mut is_in_last_file) = (None, false);
+        let mut seal = None;
+        let mut is_in_last_file = false;
         for file in files {
             let own = self.load_file(file, None)?;
             is_in_last_file = own.is_some() && !file.is_base;
@@ -109,7 +110,11 @@ impl<'a, S: Storage> Loader<'a, S> {
 
     /// Records in the AOF whether its JSON writes were replayed with Redis or Valkey semantics. If that choice may be
     /// wrong, backs up the original files first.
-    fn record_json_rules(&self, proof: ExclusiveProof<'_>, writer: &mut AofWriter<DiskStorage>) -> io::Result<()> {
+    fn record_json_rules(
+        &self,
+        proof: ExclusiveProof<'_>,
+        writer: &mut AofWriter<DiskStorage>,
+    ) -> io::Result<()> {
         let json = self.json.borrow();
         let Some(note) = json.note() else { return Ok(()) };
         let explain = |error| {
@@ -177,8 +182,9 @@ impl<'a, S: Storage> Loader<'a, S> {
         let size: u64 = found.files.iter().map(|file| file.size_bytes).sum();
         let had_base = !found.manifest.is_empty();
         let had_increment = !found.manifest.incrs.is_empty();
-        let write_base =
-            |file: &mut <DiskStorage as Storage>::File| self.server.disk.snapshots().write_aof_base(self.sole, file);
+        let write_base = |file: &mut <DiskStorage as Storage>::File| {
+            self.server.disk.snapshots().write_aof_base(self.sole, file)
+        };
         let mut writer =
             AofWriter::open(DiskStorage::new("."), self.names.clone(), found.manifest, None, write_base)?;
         let exclusive = self.server.gate.enter_exclusive();

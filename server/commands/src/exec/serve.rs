@@ -10,7 +10,7 @@ use command_table::{DbSlot, SlotTarget};
 use node::Server;
 use os::data_clock;
 use protocol::{Reply, ReplyError, Slot};
-use session::{Mail, Session, SessionFlags, CommitTicket, Waiter};
+use session::{CommitTicket, Mail, Session, SessionFlags, Waiter};
 use stats::ThreadStats;
 use std::sync::Arc;
 use store::{Keys, Waiters};
@@ -78,7 +78,8 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 }
             }
             let Cx { keys: keys_back, timer: timer_back, wait, reply, .. } = cx;
-            (keys, timer) = (keys_back, timer_back);
+            keys = keys_back;
+            timer = timer_back;
             let write_offset = keys.append_to_log();
             let mut ticket = CommitTicket::default();
             if let Some(term) = batch.commit_term {

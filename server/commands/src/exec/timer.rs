@@ -150,7 +150,8 @@ impl CommandTimer {
         if self.run.take().is_some() {
             self.owners.fill(SlotAttribution::Unknown);
         }
-        (self.mark, self.unassigned_nanos) = (clock::monotonic(), 0);
+        self.mark = clock::monotonic();
+        self.unassigned_nanos = 0;
         clock::note_wait();
     }
 

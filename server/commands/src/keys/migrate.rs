@@ -9,7 +9,7 @@ use command_table::secrets::{self, SecretArgs};
 use config::Sanitize;
 use keyspace::table::Item;
 use os::Socket;
-use peers::{IdleConnections, PeerConnection, ConnectOptions};
+use peers::{ConnectOptions, IdleConnections, PeerConnection};
 use persistence::rdb::{AccessInfo, depends_on_reader, dump_as};
 use persistence::{Dialect, Feature, FeatureSummary, ServerFamily};
 use protocol::Argv;
@@ -80,7 +80,9 @@ impl RestoreOptions {
 }
 
 fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, ttl, payload) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let ttl = args.bytes()?;
+    let payload = args.bytes()?;
     let o = RestoreOptions::parse(args)?;
     if !o.replace && cx.keys.find(key).is_some() {
         return Err(ReplyError::BUSY_KEY);
@@ -177,7 +179,9 @@ struct MigrateArgs<'a> {
 
 impl<'a> MigrateArgs<'a> {
     fn parse(args: &mut Args<'a>) -> Result<MigrateArgs<'a>, ReplyError> {
-        let (host, port, key) = (args.bytes()?, args.bytes()?, args.bytes()?);
+        let host = args.bytes()?;
+        let port = args.bytes()?;
+        let key = args.bytes()?;
         let (db, timeout) = (args.bytes()?, args.bytes()?);
         let mut copy = false;
         let mut replace = false;
@@ -395,8 +399,12 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             outcome => return outcome?,
         }
     }
-    let route =
-        ConnectOptions { host: &host, port, is_encrypted: cx.settings.tls.cluster, timeout: migration.timeout };
+    let route = ConnectOptions {
+        host: &host,
+        port,
+        is_encrypted: cx.settings.tls.cluster,
+        timeout: migration.timeout,
+    };
     let socket = route.connect(cx.settings, &cx.server.tls, &migration.timeout).map_err(|error| {
         // Match Redis, which uses a non-blocking connect and so reports a refused connection as a write error.
         ReplyError::fixed(match error.kind() {

@@ -104,7 +104,8 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.settings.is_redis_cluster() {
         return Err(ReplyError::of(ErrorKind::Database, "ERR MOVE is not allowed in cluster mode"));
     }
-    let (from, to) = (cx.keys.db(), crate::common::database(db, cx.settings.databases)?);
+    let from = cx.keys.db();
+    let to = crate::common::database(db, cx.settings.databases)?;
     if from == to {
         return Err(ReplyError::SAME_OBJECT);
     }

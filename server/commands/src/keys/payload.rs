@@ -1,8 +1,8 @@
 //! Decodes RESTORE payloads from any Redis or Valkey version, and propagates them in a format that all replicas can
 //! read.
 
-use crate::common::prelude::*;
 use crate::common::memory_check::MemoryCheck;
+use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use config::VersionCheck;
 use keyspace::{with_type, with_value};

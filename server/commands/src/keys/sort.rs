@@ -3,9 +3,9 @@
 //! With BY or GET, these commands read keys whose names depend on the elements. Those keys cannot be locked in advance,
 //! so the command needs exclusive access.
 
+use crate::common::memory_check::MemoryCheck;
 use crate::common::portable::{is_unusual_number, log_contents};
 use crate::common::prelude::*;
-use crate::common::memory_check::MemoryCheck;
 use crate::common::store_result;
 use acl::User;
 use command_table::KeyFlags;

@@ -1,9 +1,9 @@
 //! The Cluster and Bus sections of INFO, and the CLUSTER INFO metrics.
 
-use super::values::{NamedCounters, HealthStatus};
-use super::{RequesterKind, MetricsContext};
+use super::values::{HealthStatus, NamedCounters};
+use super::{MetricsContext, RequesterKind};
 use cluster::Cluster as NodeCluster;
-use cluster_bus::{LinkView, ClusterSummary};
+use cluster_bus::{ClusterSummary, LinkView};
 
 metrics! {
     pub struct Cluster(source: &MetricsContext<'_>) with {

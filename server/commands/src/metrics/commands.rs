@@ -1,11 +1,11 @@
 //! The Commandstats, Latencystats and Errorstats sections of INFO, and metrics for SLOWLOG, COMMANDLOG and LATENCY
 //! LATEST.
 
-use super::values::{Decimal, Histogram, Percentiles, CallTotals, safe_name};
-use super::{RequesterKind, MetricsContext};
+use super::values::{CallTotals, Decimal, Histogram, Percentiles, safe_name};
+use super::{MetricsContext, RequesterKind};
 use command_table::{Command, table};
 use stats::latency::{Event, Sample};
-use stats::{MergedHistogram, LogKind};
+use stats::{LogKind, MergedHistogram};
 use std::collections::BTreeMap;
 
 metrics! {

@@ -1,6 +1,6 @@
 //! The Keyspace section of INFO.
 
-use super::{RequesterKind, MetricsContext};
+use super::{MetricsContext, RequesterKind};
 use ::keyspace::Db;
 use config::Identity;
 

@@ -1,7 +1,7 @@
 //! The Replication section of INFO, and this node's failover metrics.
 
 use super::values::{Decimal, HealthStatus};
-use super::{RequesterKind, MetricsContext};
+use super::{MetricsContext, RequesterKind};
 use config::ReplicationMode;
 use node::{InSyncReport, Server};
 use os::clock;

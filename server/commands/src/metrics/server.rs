@@ -1,7 +1,7 @@
 //! The Server and CPU sections of INFO.
 
 use super::values::Decimal;
-use super::{RequesterKind, MetricsContext};
+use super::{MetricsContext, RequesterKind};
 use config::{Identity, Settings};
 use os::{clock, identity, limits, supervised};
 use std::path::Path;

@@ -3,7 +3,7 @@
 use super::MetricsContext;
 use super::values::safe_name;
 use os::clock;
-use persistence::index_catalog::{Catalog, RecordKind, Record};
+use persistence::index_catalog::{Catalog, Record, RecordKind};
 use protocol::reply::write_command;
 use sha1::{Digest, Sha1};
 use std::sync::atomic::Ordering::Relaxed;

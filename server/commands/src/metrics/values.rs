@@ -1,6 +1,6 @@
 //! The value types of metrics.
 
-use super::declare::{Metric, RowValue, Value, MetricVisitor};
+use super::declare::{Metric, MetricVisitor, RowValue, Value};
 use config::text_of;
 use os::breaks_line;
 use serde::Serialize;

@@ -8,7 +8,7 @@ use acl::Context;
 use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots, table};
 use os::{clock, identity, log};
 use protocol::{Argv, ErrorKind, Reply, ReplyError, Resp, Slot};
-use scripting::engine::{self, CallResult, Callable, Host, ScriptInvocation, RunResult, TickResult};
+use scripting::engine::{self, CallResult, Callable, Host, RunResult, ScriptInvocation, TickResult};
 use scripting::{KeyAccessScope, ScriptFlags, UNBOUNDED};
 use session::{Debugger, ExclusiveAccess, SessionFlags};
 use std::borrow::Cow;
@@ -504,7 +504,8 @@ impl Host for ScriptRun<'_, '_> {
         let limit = std::mem::replace(&mut cx.reply.limit, reply_limit::in_script(self.reply_at));
         let overflow = cx.reply.overflow.take();
         call(cx, command, argv);
-        (cx.reply.limit, cx.reply.overflow) = (limit, overflow);
+        cx.reply.limit = limit;
+        cx.reply.overflow = overflow;
         cx.keys.focus(None);
         cx.command = outer;
         cx.reply.resp = self.reply_resp;

@@ -154,7 +154,8 @@ mod tests {
                 }
                 set
             }));
-            let sources = Vec::from_iter(sets.iter().flat_map(|set| [Some(SetOperand::Set(set.stored())), None]));
+            let sources =
+                Vec::from_iter(sets.iter().flat_map(|set| [Some(SetOperand::Set(set.stored())), None]));
             let expected =
                 sets[0].iter().filter(|&member| !sets[1..].iter().any(|set| set.contains_element(member)));
             assert!(subtract(&sources).into_iter().map(|(member, _)| member).eq(expected), "seed {seed}");

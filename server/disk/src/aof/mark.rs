@@ -61,7 +61,8 @@ impl SyncMark {
         let end = SyncedPosition::of(writer);
         let mut state = self.0.lock();
         if !writer.is_waiting() && end != state.end {
-            (state.end, state.is_synced) = (end, false);
+            state.end = end;
+            state.is_synced = false;
             state.file.take_if(|file| end.write(file).is_err());
         }
     }
@@ -78,7 +79,8 @@ impl SyncMark {
                 Arc::new(file)
             }
         };
-        (state.file, state.is_synced) = (Some(file.clone()), true);
+        state.file = Some(file.clone());
+        state.is_synced = true;
         drop(state);
         file.sync_data().inspect_err(|_| self.release())
     }

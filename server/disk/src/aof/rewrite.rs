@@ -343,7 +343,11 @@ impl Aof {
     }
 
     /// Starts an AOF without a base.
-    fn begin_waiting(&self, proof: ExclusiveProof<'_>, writer: AofWriter<storage::DiskStorage>) -> io::Result<()> {
+    fn begin_waiting(
+        &self,
+        proof: ExclusiveProof<'_>,
+        writer: AofWriter<storage::DiskStorage>,
+    ) -> io::Result<()> {
         self.waits_for_base.store(true, Ordering::Relaxed);
         self.start(proof, writer)
     }

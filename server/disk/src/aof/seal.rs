@@ -133,7 +133,9 @@ impl Seal {
         if let Some(checksum) = text.strip_prefix('#').and_then(hex) {
             let seal = last.as_mut()?;
             seal.position.offset = seal.position.offset.checked_add(start.checked_sub(seal.end)?)?;
-            (seal.position.stream_db, seal.checksum, seal.end) = (db, Some(checksum), end);
+            seal.position.stream_db = db;
+            seal.checksum = Some(checksum);
+            seal.end = end;
             line.clone_into(&mut seal.line);
             seal.quiet_from.get_or_insert(seal.position.offset);
             return Some(());

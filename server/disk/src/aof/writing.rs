@@ -120,7 +120,11 @@ impl Aof {
     }
 
     /// Starts copying the log to `writer`, beginning at the log's current end.
-    pub fn start(&self, proof: ExclusiveProof<'_>, writer: AofWriter<storage::DiskStorage>) -> io::Result<()> {
+    pub fn start(
+        &self,
+        proof: ExclusiveProof<'_>,
+        writer: AofWriter<storage::DiskStorage>,
+    ) -> io::Result<()> {
         self.data.log().activate(proof);
         self.data.log().forget_db();
         let end = self.data.log().end();
@@ -527,7 +531,8 @@ impl OpenAof {
     }
 
     fn end_sync(&mut self, aof: &Aof, offset: u64, outcome: SyncOutcome) -> io::Result<()> {
-        (self.syncing_since, self.delayed_since) = (None, None);
+        self.syncing_since = None;
+        self.delayed_since = None;
         aof.replies.end_slack();
         self.writer.end_sync(outcome).inspect_err(|error| aof.failed(SYNC_FAILED, error))?;
         self.synced(aof, offset);

@@ -10,7 +10,7 @@ use super::writer::{KeyEncoder, SnapshotWriter};
 use keyspace::table::Item;
 use keyspace::types::counted;
 use keyspace::types::string::PatchedString;
-use keyspace::{KeyChangeKind, Entry, FlushedSlot, Keyspace, Object, SharedObject, SlotSaver, ValueRef};
+use keyspace::{Entry, FlushedSlot, KeyChangeKind, Keyspace, Object, SharedObject, SlotSaver, ValueRef};
 use os::memory;
 use os::work_memory::{MemoryCharge, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use parking_lot::Mutex;
@@ -307,7 +307,9 @@ impl KeyCollector {
         result?;
         writer.entries(&rest)?;
         if PatchedString::applies_to(&large.object) {
-            let (db, slot, key) = (large.db, large.slot, large.key.clone());
+            let db = large.db;
+            let slot = large.slot;
+            let key = large.key.clone();
             drop(large);
             keyspace.settle_string(db, slot, &key, pause);
         }
@@ -342,7 +344,13 @@ impl Queue {
 
 impl SlotSaver for KeyCollector {
     /// Encodes keys of a locked slot, and adds them to the queue.
-    fn save(&self, db: usize, slot: Slot, change: Option<KeyChangeKind>, entries: &mut dyn Iterator<Item = &Entry>) {
+    fn save(
+        &self,
+        db: usize,
+        slot: Slot,
+        change: Option<KeyChangeKind>,
+        entries: &mut dyn Iterator<Item = &Entry>,
+    ) {
         let mut small = SmallValueBatch::new(db);
         let mut large = Vec::new();
         small.encoded.reserve(SMALL_BYTES * entries.size_hint().0);
@@ -359,7 +367,10 @@ impl SlotSaver for KeyCollector {
                 Some(object) if is_large(object) => {
                     large.push(Arc::new(LargeValue::new(db, slot, is_dropped, entry, object)));
                 }
-                object if entry.is_compressed() || object.is_none() && change == Some(KeyChangeKind::Removal) => {
+                object
+                    if entry.is_compressed()
+                        || object.is_none() && change == Some(KeyChangeKind::Removal) =>
+                {
                     small.copies.push(entry.copied(entry.key()));
                     small.copied_bytes += entry.memory_bytes();
                 }

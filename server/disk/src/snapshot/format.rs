@@ -5,7 +5,9 @@ use super::SnapshotService;
 use super::writer::KeyEncoder;
 use config::Settings;
 use os::clock;
-use persistence::rdb::{BacklenEncoding, Dialect, FeatureSummary, ServerFamily, ReplicationInfo, SaveMetadata};
+use persistence::rdb::{
+    BacklenEncoding, Dialect, FeatureSummary, ReplicationInfo, SaveMetadata, ServerFamily,
+};
 use threads::SoleAccess;
 
 /// The format of a snapshot.
@@ -66,8 +68,8 @@ pub enum SnapshotPurpose {
 impl SnapshotService {
     /// Returns the encoding of a snapshot that begins now.
     pub fn encoding_for(&self, format: &SnapshotFormat) -> Encoding {
-        let (dialect, own) =
-            (self.dialect_for(format), self.saves.dialect.get(&self.config.settings_shared()));
+        let dialect = self.dialect_for(format);
+        let own = self.saves.dialect.get(&self.config.settings_shared());
         let reader = match format.recipient {
             Recipient::Named(named) if named.fork() == Some(ServerFamily::Valkey) => named,
             // Redis 8.8 changed how listpacks encode the trailing length (backlen) of some elements, but replicas
@@ -98,9 +100,10 @@ impl SnapshotService {
             Recipient::OwnFiles => oldest(dir.fork(&settings)),
             Recipient::Redis7 | Recipient::Balas => oldest(ServerFamily::Redis),
             // Unless the data needs fork-specific types, all replicas get the same dialect and can share a snapshot.
-            Recipient::Named(dialect) => {
-                dialect.form_for(features).filter(|form| form.fork().is_some()).unwrap_or(oldest(ServerFamily::Redis))
-            }
+            Recipient::Named(dialect) => dialect
+                .form_for(features)
+                .filter(|form| form.fork().is_some())
+                .unwrap_or(oldest(ServerFamily::Redis)),
         }
     }
 

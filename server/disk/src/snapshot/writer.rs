@@ -9,9 +9,9 @@ use keyspace::compression::DictionaryContent;
 use keyspace::table::Item;
 use keyspace::{Entry, ValueRef};
 use persistence::aof::{self, commands};
-use persistence::streaming_buffer::StreamingBuffer;
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
 use persistence::rdb::{AccessEncoding, Dialect, EncodeOptions, Encoder, SaveMetadata, Writer};
+use persistence::streaming_buffer::StreamingBuffer;
 use persistence::{index_catalog, migration, rebuild};
 use std::io::{self, Write};
 

@@ -196,8 +196,10 @@ impl World {
     fn submit(&mut self, at: usize, change: Change) {
         let turn = CatalogChange::new(self.now_ms);
         let learned = Catalog::default();
-        self.masters[at].job =
-            Some((PendingChange { change, turn, learned, failures: Vec::new(), confirmations: 0 }, Action::Start));
+        self.masters[at].job = Some((
+            PendingChange { change, turn, learned, failures: Vec::new(), confirmations: 0 },
+            Action::Start,
+        ));
     }
 
     fn advance(&mut self, at: usize) {

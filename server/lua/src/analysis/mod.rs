@@ -16,7 +16,7 @@ mod sets;
 mod walk;
 
 use crate::Lua;
-use crate::code::{UpvalueSource, Prototype};
+use crate::code::{Prototype, UpvalueSource};
 use crate::heap::objects::FunctionData;
 use crate::value::{Function, Str};
 use foldhash::HashMap;

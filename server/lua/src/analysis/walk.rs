@@ -3,7 +3,7 @@
 
 use super::sets::{AbstractValue, ValueList, ValueSet};
 use super::{Analysis, CHUNK, TableFacts};
-use crate::code::{Instruction, Op, Operand, UpvalueSource, Prototype, VarargMode};
+use crate::code::{Instruction, Op, Operand, Prototype, UpvalueSource, VarargMode};
 use crate::value::{Str, Value, ValueView};
 
 /// The maximum number of table constructors per function that get their own abstract table. Further constructors share
@@ -47,7 +47,17 @@ impl Analysis<'_> {
             self.escape_all(&varargs)?;
             registers.get_mut(count)?.values = ValueSet::UNKNOWN;
         }
-        FunctionWalker { analysis: self, function, code, pc: 0, registers, is_reached: true, varargs, open: None }.run()
+        FunctionWalker {
+            analysis: self,
+            function,
+            code,
+            pc: 0,
+            registers,
+            is_reached: true,
+            varargs,
+            open: None,
+        }
+        .run()
     }
 }
 
@@ -71,7 +81,9 @@ impl FunctionWalker<'_, '_> {
     }
 
     fn step(&mut self, i: Instruction) -> Option<()> {
-        let (a, b, c) = (usize::from(i.a), usize::from(i.b), usize::from(i.c));
+        let a = usize::from(i.a);
+        let b = usize::from(i.b);
+        let c = usize::from(i.c);
         let value = match i.op.general() {
             Op::Move => self.get(b)?,
             Op::LoadConstant => self.constant(self.code.constants[i.x() as usize]),

@@ -1,7 +1,7 @@
 //! Parses expressions.
 
 use super::Compiler;
-use super::lexer::{Token, Keyword};
+use super::lexer::{Keyword, Token};
 use super::operands::{Expr, ExprKind};
 use super::operators::{BinaryOp, UNARY_PRIORITY};
 use crate::code::{Instruction, LIST_BATCH, Op, Operand, VarargMode, pack_size};
@@ -31,7 +31,8 @@ impl Compiler<'_> {
         let mut count = 1;
         while self.accept(Token::Sign(b','))? {
             self.put_into_next(&mut last)?;
-            (last, count) = (self.expression()?, count + 1);
+            last = self.expression()?;
+            count = count + 1;
         }
         Ok((last, count))
     }
@@ -323,7 +324,8 @@ impl Compiler<'_> {
         self.activate(count);
         self.reserve_registers(count)?;
         let prototype = &mut self.function.prototype;
-        (prototype.parameters, prototype.initialized) = (count as u8 - u8::from(has_dots), count as u8);
+        prototype.parameters = count as u8 - u8::from(has_dots);
+        prototype.initialized = count as u8;
         prototype.varargs = if has_dots { VarargMode::Table } else { VarargMode::Dropped };
         self.expect(Token::Sign(b')'))
     }

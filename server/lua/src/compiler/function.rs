@@ -4,7 +4,7 @@ use super::Compiler;
 use super::jumps::JumpList;
 use super::lexer::Lexer;
 use super::operands::ExprKind;
-use crate::code::{UpvalueDesc, Instruction, Local, Op, Operand, UpvalueSource, Prototype, VarargMode};
+use crate::code::{Instruction, Local, Op, Operand, Prototype, UpvalueDesc, UpvalueSource, VarargMode};
 use crate::heap::strings::StringInterner;
 use crate::meter::{MeteredVec, Reservation};
 use crate::value::{Result, Str, Table, Value};

@@ -2,7 +2,7 @@
 
 use super::{short_source, until_nul};
 use crate::heap::Heap;
-use crate::meter::{MeteredVec, CHUNK_LEN, Meter};
+use crate::meter::{CHUNK_LEN, Meter, MeteredVec};
 use crate::number;
 use crate::value::{Error, Result, Str};
 use std::fmt;

@@ -2,7 +2,7 @@
 
 use super::Compiler;
 use super::jumps::JumpList;
-use super::lexer::{Token, Keyword};
+use super::lexer::{Keyword, Token};
 use super::operands::{Expr, ExprKind};
 use crate::code::{Instruction, Op};
 use crate::value::Result;

@@ -2,7 +2,7 @@
 
 use super::function::Block;
 use super::jumps::{JumpList, LIST_END};
-use super::lexer::{Token, Keyword};
+use super::lexer::{Keyword, Token};
 use super::operands::{Expr, ExprKind};
 use super::{Compiler, DEPTH_MAX};
 use crate::code::{Op, Operand};
@@ -15,7 +15,10 @@ const ASSIGN: Token = Token::Sign(b'=');
 
 impl Compiler<'_> {
     fn is_block_end(&self) -> bool {
-        matches!(self.token(), Token::Word(Keyword::Else | Keyword::Elseif | Keyword::End | Keyword::Until) | Token::End)
+        matches!(
+            self.token(),
+            Token::Word(Keyword::Else | Keyword::Elseif | Keyword::End | Keyword::Until) | Token::End
+        )
     }
 
     /// Parses the statements up to the end of a block.
@@ -383,10 +386,12 @@ impl Compiler<'_> {
         for target in targets {
             let ExprKind::Indexed { table, key } = target else { continue };
             if *table == variable {
-                (*table, is_used) = (copy, true);
+                *table = copy;
+                is_used = true;
             }
             if *key == Operand::Register(variable) {
-                (*key, is_used) = (Operand::Register(copy), true);
+                *key = Operand::Register(copy);
+                is_used = true;
             }
         }
         if is_used {

@@ -2,7 +2,7 @@
 //! arrays, which numbers are encoded as integers, the nesting limit, and how multi-object streams are returned.
 
 use super::{DEPTH_MAX, IntegerKeySummary, list_for, set_text};
-use crate::{MeteredVec, Lua, Result, Table, Value, ValueView};
+use crate::{Lua, MeteredVec, Result, Table, Value, ValueView};
 
 /// The maximum nesting depth when packing. More deeply nested tables are packed as nil.
 const NESTING_MAX: usize = 16;

@@ -3,7 +3,7 @@
 
 use crate::meter::{BYTES_PER_STEP, CHUNK_LEN};
 use crate::number::to_integer;
-use crate::{MeteredVec, Lua, Result, Table, StringBytes, Value};
+use crate::{Lua, MeteredVec, Result, StringBytes, Table, Value};
 
 /// The maximum size of an integer in bytes.
 const INTEGER_MAX: usize = 32;

@@ -79,7 +79,8 @@ impl Heap {
         for node in &mut table.nodes.slots {
             self.meter.charge(2)?;
             if self.is_garbage(node.key) || self.is_garbage(node.value) {
-                (node.key, node.value) = (node.key.to_dead_key(), Value::NIL);
+                node.key = node.key.to_dead_key();
+                node.value = Value::NIL;
             }
         }
         Ok(())

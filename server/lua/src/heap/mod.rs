@@ -12,7 +12,7 @@ mod collector;
 use crate::meter::Meter;
 use crate::value::{Function, Result, TYPE_NAMES, Table, Thread, Value};
 use arena::Arena;
-use objects::{Coroutine, FunctionData, CoroutineStatus, Upvalue};
+use objects::{Coroutine, CoroutineStatus, FunctionData, Upvalue};
 use roots::Roots;
 use stack::Stack;
 use std::cell::RefCell;

@@ -2,7 +2,7 @@
 
 use super::arena::Arena;
 use super::objects::Upvalue;
-use crate::meter::{MeteredVec, Meter};
+use crate::meter::{Meter, MeteredVec};
 use crate::value::{Function, Result, Table, Thread, Value};
 use std::rc::Rc;
 

@@ -5,7 +5,7 @@
 
 use super::arena::Arena;
 use super::string_hash::StringHash;
-use crate::meter::{BYTES_PER_STEP, MeteredVec, CHUNK_LEN, Meter};
+use crate::meter::{BYTES_PER_STEP, CHUNK_LEN, Meter, MeteredVec};
 use crate::value::{Result, Str, Value};
 use foldhash::SharedSeed;
 use foldhash::fast::FoldHasher;

@@ -239,13 +239,24 @@ impl TableData {
     }
 
     #[inline]
-    pub(crate) fn field_slot(&mut self, key: Value, hash: u32, strings: &StringInterner) -> Option<&mut Value> {
+    pub(crate) fn field_slot(
+        &mut self,
+        key: Value,
+        hash: u32,
+        strings: &StringInterner,
+    ) -> Option<&mut Value> {
         self.nodes.find_field(key, hash, strings).map(|node| &mut self.nodes.slots[node].value)
     }
 
     /// Inserts or updates an entry. Requires: the key is neither nil nor NaN.
     #[inline]
-    pub(crate) fn set(&mut self, key: Value, value: Value, strings: &StringInterner, meter: &Meter) -> Result<()> {
+    pub(crate) fn set(
+        &mut self,
+        key: Value,
+        value: Value,
+        strings: &StringInterner,
+        meter: &Meter,
+    ) -> Result<()> {
         match self.slot(key, strings) {
             Some(slot) => *slot = value,
             None => self.insert(key, value, strings, meter)?,
@@ -296,7 +307,8 @@ impl TableData {
             if let Some(count) = counts.get_mut(bits) {
                 *count += used;
             }
-            (total, position) = (total + used, end);
+            total = total + used;
+            position = end;
         }
         let mut count_key = |key: Value| {
             total += 1;
@@ -338,7 +350,8 @@ impl TableData {
         strings: &StringInterner,
         meter: &Meter,
     ) -> Result<()> {
-        let mut new = TableData { nodes: HashPart::new(nodes_len, is_seeded, meter)?, ..TableData::default() };
+        let mut new =
+            TableData { nodes: HashPart::new(nodes_len, is_seeded, meter)?, ..TableData::default() };
         let is_complete = self.copy_into(&mut new, array_len, strings, meter);
         if is_complete == Ok(true) {
             if array_len != self.array.len() {
@@ -399,7 +412,8 @@ impl TableData {
         let mut present = len;
         let mut absent = len + 1;
         while !is_nil(absent) {
-            (present, absent) = (absent, absent * 2);
+            present = absent;
+            absent = absent * 2;
             if absent > i32::MAX as usize - 2 {
                 // Doubling has found no nil, which takes a contrived table with keys such as 1, 2, 4, ..., 2^30. Fall
                 // back to a linear scan from 1, as Lua 5.1 does, but limit how far the scan goes.

@@ -338,7 +338,8 @@ fn type_of(lua: &mut Lua) -> Result<usize> {
 
 fn unpack(lua: &mut Lua) -> Result<usize> {
     let table = lua.check_table(1)?;
-    let (first, last) = (lua.opt_int(2, 1)?, lua.opt_int(3, lua.raw_len(table) as i32)?);
+    let first = lua.opt_int(2, 1)?;
+    let last = lua.opt_int(3, lua.raw_len(table) as i32)?;
     let count = (i64::from(last) - i64::from(first) + 1).max(0) as usize;
     if count > 0 && !lua.check_stack(count) {
         return Err(lua.error("too many results to unpack"));

@@ -1,7 +1,7 @@
 //! `string.format`, matching glibc's output.
 
 use crate::Lua;
-use crate::meter::{MeteredVec, CHUNK_LEN};
+use crate::meter::{CHUNK_LEN, MeteredVec};
 use crate::number::{Notation, append_float, to_integer};
 use crate::patterns::find_byte;
 use crate::value::Result;

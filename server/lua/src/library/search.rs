@@ -163,7 +163,12 @@ pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
 }
 
 /// Appends a replacement string, expanding `%0` to the match and `%1` to `%9` to its captures.
-fn append_template(lua: &mut Lua, out: &mut MeteredVec, mut template: &[u8], found: &Match<'_>) -> Result<()> {
+fn append_template(
+    lua: &mut Lua,
+    out: &mut MeteredVec,
+    mut template: &[u8],
+    found: &Match<'_>,
+) -> Result<()> {
     while let Some(percent) = find_byte(&lua.meter, b'%', template)? {
         out.extend(&template[..percent])?;
         // A trailing `%` produces a NUL. This matches Lua 5.1, which reads the C string's terminator.

@@ -23,7 +23,8 @@ pub(super) fn sort(lua: &mut Lua) -> Result<usize> {
         if first < last
             && let Some(pivot) = sorter.partition(first, last)?
         {
-            let (lower, upper) = ((first, pivot - 1), (pivot + 1, last));
+            let lower = (first, pivot - 1);
+            let upper = (pivot + 1, last);
             ranges.extend(if pivot - first < last - pivot { [upper, lower] } else { [lower, upper] });
         }
     }

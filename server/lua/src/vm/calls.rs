@@ -173,7 +173,8 @@ impl Lua {
         if varargs == VarargMode::Table {
             self.stack.values[base + parameters] = self.arg_table(first + parameters..base)?;
         }
-        (frame.base, frame.end) = (base as u32, base as u32 + registers);
+        frame.base = base as u32;
+        frame.end = base as u32 + registers;
         self.stack.frames.push(frame)?;
         self.stack.top = frame.end as usize;
         if varargs == VarargMode::Table { self.collect_if_due() } else { Ok(()) }

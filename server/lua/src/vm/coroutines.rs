@@ -91,7 +91,8 @@ impl Lua {
         };
         if outcome == Err(Error::Yield) {
             stack.top = first;
-            (coroutine.stack, coroutine.status) = (Some(stack), CoroutineStatus::Suspended);
+            coroutine.stack = Some(stack);
+            coroutine.status = CoroutineStatus::Suspended;
         } else {
             stack.close_upvalues(0, &mut self.heap.upvalues);
             coroutine.status = CoroutineStatus::Dead;

@@ -153,7 +153,9 @@ impl Lua {
                 macro_rules! switch_frame {
                     ($closure:expr, $base:expr, $pc:expr) => {{
                         let is_poll_due = meter.spend(pc.saturating_sub(entered_at));
-                        (closure, base, pc) = ($closure, $base, $pc);
+                        closure = $closure;
+                        base = $base;
+                        pc = $pc;
                         if is_poll_due {
                             entered_at = pc;
                             break 'frame ExitReason::PollDue;
@@ -216,7 +218,8 @@ impl Lua {
                 macro_rules! set {
                     ($key:ident, $data:ident => $lookup:expr) => {{
                         let $data = &mut tables[or_slow_path!(reg!(i.a).get().as_table()).0];
-                        let (value, is_plain) = (operand!(i.operand_c()), $data.metatable.is_none());
+                        let value = operand!(i.operand_c());
+                        let is_plain = $data.metatable.is_none();
                         if $data.is_readonly {
                             slow_path!();
                         }

@@ -4,7 +4,7 @@
 use super::calls::CallStart;
 use super::dispatch::ExitReason;
 use crate::Lua;
-use crate::code::{Instruction, LIST_BATCH, Op, Operand, UpvalueSource, Prototype, unpack_size};
+use crate::code::{Instruction, LIST_BATCH, Op, Operand, Prototype, UpvalueSource, unpack_size};
 use crate::heap::objects::{Closure, FunctionData};
 use crate::heap::stack::CallerKind;
 use crate::value::{Error, Result, Value};
@@ -155,7 +155,8 @@ impl Lua {
                 self.set_index_in(environment, name, self.stack.values[a], None)
             }
             Op::SetTable => {
-                let (key, value) = (self.operand(base, i.operand_b()).0, self.operand(base, i.operand_c()).0);
+                let key = self.operand(base, i.operand_b()).0;
+                let value = self.operand(base, i.operand_c()).0;
                 self.set_index_in(self.stack.values[a], key, value, Some(i.a))
             }
             Op::ForPrepare => self.prepare_loop(a, i),
@@ -206,7 +207,8 @@ impl Lua {
     }
 
     fn run_comparison(&mut self, base: usize, i: Instruction) -> Result<()> {
-        let (left, right) = (self.operand(base, i.operand_b()).0, self.operand(base, i.operand_c()).0);
+        let left = self.operand(base, i.operand_b()).0;
+        let right = self.operand(base, i.operand_c()).0;
         let holds = match i.op.general() {
             Op::Equal => self.equals(left, right)?,
             Op::Less => self.is_less(left, right)?,

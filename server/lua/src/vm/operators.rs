@@ -41,7 +41,8 @@ impl Lua {
                 return self.call(handler, &[object, key]);
             }
             self.meter.spend(8);
-            (object, register) = (handler, None);
+            object = handler;
+            register = None;
         }
         Err(self.runtime_error("loop in gettable"))
     }
@@ -69,7 +70,8 @@ impl Lua {
                 return self.call(handler, &[object, key, value]).map(drop);
             }
             self.meter.spend(8);
-            (object, register) = (handler, None);
+            object = handler;
+            register = None;
         }
         Err(self.runtime_error("loop in settable"))
     }
@@ -144,7 +146,9 @@ impl Lua {
         let result = match (left.view(), right.view()) {
             (ValueView::Number(left), ValueView::Number(right)) => Some(left < right),
             (ValueView::Str(left), ValueView::Str(right)) => Some(self.compare_strings(left, right)?.is_lt()),
-            (ValueView::Table(_), ValueView::Table(_)) => self.call_comparison(MetaField::Less, left, right)?,
+            (ValueView::Table(_), ValueView::Table(_)) => {
+                self.call_comparison(MetaField::Less, left, right)?
+            }
             _ => None,
         };
         result.ok_or_else(|| self.order_error(left, right))

@@ -1,7 +1,7 @@
 //! Detects whether functions can keep state between calls.
 
 use crate::Lua;
-use crate::code::{Op, UpvalueSource, Prototype};
+use crate::code::{Op, Prototype, UpvalueSource};
 use crate::heap::objects::{FunctionData, Upvalue};
 use crate::value::{Function, ValueView};
 use std::collections::HashSet;
@@ -45,7 +45,8 @@ impl Lua {
     /// `outlives_call[i]` is true if upvalue `i` of `code` is such a variable.
     fn changes_outside(&self, code: &Prototype, outlives_call: &[bool]) -> bool {
         let in_child = |child: &Rc<Prototype>| {
-            let outlives = |origin| matches!(origin, UpvalueSource::Upvalue(at) if outlives_call[usize::from(at)]);
+            let outlives =
+                |origin| matches!(origin, UpvalueSource::Upvalue(at) if outlives_call[usize::from(at)]);
             let captures: Vec<bool> = child.captures.iter().map(|capture| outlives(capture.origin)).collect();
             self.changes_outside(child, &captures)
         };

@@ -306,7 +306,9 @@ impl Link {
                 };
                 self.handshake(socket, (local, peer), arrived)?
             }
-            ConnectionState::Handshaking(socket, local, peer) => self.handshake(socket, (local, peer), arrived)?,
+            ConnectionState::Handshaking(socket, local, peer) => {
+                self.handshake(socket, (local, peer), arrived)?
+            }
             state => state,
         };
         Ok(())

@@ -180,7 +180,8 @@ impl Balancer {
             self.busy_windows[from] = 0;
         }
         if further.start > in_use {
-            let (rate_before, total_before) = (load.rate, load.total());
+            let rate_before = load.rate;
+            let total_before = load.total();
             self.trial = Some(ScaleUpTrial {
                 threads_before: in_use,
                 rate_before,
@@ -272,8 +273,11 @@ mod tests {
 
     #[test]
     fn exclusive_access_prevents_further_threads_and_halves_them_only_if_it_takes_much_time() {
-        let scripts =
-            |threads, exclusive_time| LoadWindow { exclusive_rate: 1e3, exclusive_time, ..load(threads, 1e5) };
+        let scripts = |threads, exclusive_time| LoadWindow {
+            exclusive_rate: 1e3,
+            exclusive_time,
+            ..load(threads, 1e5)
+        };
         assert_eq!(first_orders(&mut Balancer::default(), &scripts(&[1.0], 0.9), 8), None);
         assert_eq!(first_orders(&mut Balancer::default(), &scripts(&[1.0; 4], 0.2), 8), None);
         let orders = first_orders(&mut Balancer::default(), &scripts(&[1.0; 4], 2.0), 8);

@@ -75,7 +75,8 @@ impl<'s> BatchGuard<'s> {
         f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
     ) -> Option<R> {
         drop(self.cell.take()?);
-        let (server, index) = (self.server, self.index);
+        let server = self.server;
+        let index = self.index;
         let result = self.run_exclusively(f);
         *self = BatchGuard::begin_unless_busy(server, index)
             .unwrap_or_else(|| BatchGuard::beside_script(server, index));

@@ -25,7 +25,9 @@ impl<Job: Send + 'static, Done: Send + 'static> HandshakePool<Job, Done> {
         let waker = Arc::new(Waker::new(registry, token)?);
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         for _ in 0..cores.min(THREADS_MAX) {
-            let (queue, done, waker) = (queue.clone(), done.clone(), waker.clone());
+            let queue = queue.clone();
+            let done = done.clone();
+            let waker = waker.clone();
             std::thread::Builder::new().name("handshake".into()).spawn(move || {
                 for job in std::iter::from_fn(|| queue.lock().ok()?.recv().ok()) {
                     if done.send(work(job)).is_ok() {

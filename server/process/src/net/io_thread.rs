@@ -12,7 +12,7 @@ use mio::{Events, Interest, Poll, Token, Waker};
 use node::Server;
 use os::clock;
 use protocol::link::CloseKind;
-use session::{Conn, Mail, Mailbox, SessionFlags, CommitTicket, WaitCondition};
+use session::{CommitTicket, Conn, Mail, Mailbox, SessionFlags, WaitCondition};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -200,7 +200,11 @@ impl IoThread {
                 conn.note_peer_closed(None);
             }
             if guard.limits_user_of(conn) && !worker.meter.may_serve(conn) {
-                return if limits::is_abandoned(conn, guard.batch.real_ms) { Err(ConnectionClosed) } else { Ok(()) };
+                return if limits::is_abandoned(conn, guard.batch.real_ms) {
+                    Err(ConnectionClosed)
+                } else {
+                    Ok(())
+                };
             }
             if ready.writable && !conn.is_sent() {
                 worker.flush(guard, conn)?;
@@ -316,7 +320,10 @@ impl IoThread {
         if let Some(waiter) = waiter {
             worker.executor.record_unblocked(&guard.batch, &waiter, replies.bytes.len());
         }
-        replies.show_keys = matches!(wait, WaitCondition::Keys | WaitCondition::HandedOver | WaitCondition::Search | WaitCondition::Indexing);
+        replies.show_keys = matches!(
+            wait,
+            WaitCondition::Keys | WaitCondition::HandedOver | WaitCondition::Search | WaitCondition::Indexing
+        );
         if wait.is_inside_command() {
             session.end_command(&mut replies.bytes, 0);
         }
@@ -418,7 +425,10 @@ impl IoThread {
         let _ = self.poll.registry().deregister(conn.source());
         guard.state().release(conn);
         server.data.forget_waiter(conn.session_mut());
-        if self.waits.end(&server.stats, conn).is_some_and(|waiting| matches!(waiting.wait, WaitCondition::HandedOver))
+        if self
+            .waits
+            .end(&server.stats, conn)
+            .is_some_and(|waiting| matches!(waiting.wait, WaitCondition::HandedOver))
         {
             // The thread that took over this client holds a duplicate of the socket. Shut the socket down to stop that
             // thread too.

@@ -79,7 +79,12 @@ pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
 /// example while the AOF's disk hangs. Clients then time out, close their connections and reconnect, so keeping the old
 /// connections would exhaust `maxclients`.
 fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
-    if conn.peer_closed() && matches!(conn.wait(), Some(WaitCondition::Delayed | WaitCondition::Search | WaitCondition::Backlog)) {
+    if conn.peer_closed()
+        && matches!(
+            conn.wait(),
+            Some(WaitCondition::Delayed | WaitCondition::Search | WaitCondition::Backlog)
+        )
+    {
         return is_full || is_abandoned(conn, now_ms);
     }
     conn.peer_closed()

@@ -61,7 +61,8 @@ impl Lookahead {
     /// Forgets all commands that have not run. They will be parsed again.
     #[inline]
     pub(super) fn clear(&mut self) {
-        (self.next, self.len) = (0, 0);
+        self.next = 0;
+        self.len = 0;
     }
 
     /// Parses up to `DEPTH` commands from the start of `data`, and prefetches their keys. Stops at anything that is not
@@ -81,7 +82,9 @@ impl Lookahead {
             let Ok(ParseStep::Command { consumed }) = command.progress.advance(&data[at..], limits) else {
                 break;
             };
-            (command.start, command.consumed, command.slot) = (at, consumed, None);
+            command.start = at;
+            command.consumed = consumed;
+            command.slot = None;
             at += consumed;
             self.len += 1;
         }

@@ -9,7 +9,7 @@ use super::reassign::ReassignmentPlan;
 use super::{ConnectionClosed, IoThread, limits, uncommitted};
 use node::ServiceLevel;
 use os::Shrink;
-use session::{Conn, Mail, OutputBuffer, Receipts, Session, SessionFlags, CommitTicket};
+use session::{CommitTicket, Conn, Mail, OutputBuffer, Receipts, Session, SessionFlags};
 use std::sync::atomic::Ordering::Relaxed;
 use store::shard_channel_gone;
 

@@ -25,8 +25,8 @@ use keyspace::types::counted;
 use os::clock;
 use os::work_memory::{MemoryCharge, QUEUED};
 use session::{
-    Conn, OutputBuffer, REPLIES_BYTES, SMALL_REPLIES_BYTES, Session, SessionFlags, SharedString, CommitTicket, WaitCondition,
-    has_memory_limit,
+    CommitTicket, Conn, OutputBuffer, REPLIES_BYTES, SMALL_REPLIES_BYTES, Session, SessionFlags,
+    SharedString, WaitCondition, has_memory_limit,
 };
 use stats::ThreadStats;
 use std::collections::BTreeSet;
@@ -377,7 +377,13 @@ impl Outbox {
         if !conn.is_interrupted()
             && !matches!(
                 wait,
-                Some(WaitCondition::Delayed | WaitCondition::Indexing | WaitCondition::Search | WaitCondition::Backlog | WaitCondition::Compression)
+                Some(
+                    WaitCondition::Delayed
+                        | WaitCondition::Indexing
+                        | WaitCondition::Search
+                        | WaitCondition::Backlog
+                        | WaitCondition::Compression
+                )
             )
         {
             return Err(ConnectionClosed);
@@ -445,7 +451,8 @@ impl Outbox {
     /// Takes the tokens of the connections waiting for the AOF. The caller must flush those connections, and then call
     /// [`Outbox::await_disk`].
     pub(super) fn take_held(&mut self) -> Vec<usize> {
-        (self.held_from, self.held_until) = (u64::MAX, 0);
+        self.held_from = u64::MAX;
+        self.held_until = 0;
         mem::take(&mut self.held)
     }
 

@@ -75,7 +75,11 @@ impl IoPool {
             })?;
             self.server.mailboxes.open(index, mailbox);
             self.server.client_memory.add_thread(index);
-            self.threads.push(IoThreadHandle { stats, before: LoadCounters::default(), carried_seconds: 0.0 });
+            self.threads.push(IoThreadHandle {
+                stats,
+                before: LoadCounters::default(),
+                carried_seconds: 0.0,
+            });
         }
         Ok(())
     }
@@ -130,7 +134,8 @@ impl IoPool {
     fn end_window(&mut self) -> LoadWindow {
         let now = clock::monotonic();
         let seconds = (now - std::mem::replace(&mut self.window_began, now)).as_secs_f64();
-        let mut load = LoadWindow { threads: Vec::new(), rate: 0.0, exclusive_rate: 0.0, exclusive_time: 0.0 };
+        let mut load =
+            LoadWindow { threads: Vec::new(), rate: 0.0, exclusive_rate: 0.0, exclusive_time: 0.0 };
         for IoThreadHandle { stats, before, carried_seconds } in &mut self.threads {
             let after = LoadCounters {
                 busy_nanos: stats.busy_nanos.get(),

@@ -4,7 +4,7 @@
 //! be committed before some output may be sent. An invalidation message's *receipts* are dropped to confirm that the
 //! message was sent.
 
-use session::{Conn, Receipts, CommitTicket};
+use session::{CommitTicket, Conn, Receipts};
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 use store::{CommitStatus, CommitTracker};
@@ -30,7 +30,8 @@ impl CommitWaiters {
     pub(super) fn hold(&mut self, conn: &mut Conn, free_bytes: usize, ticket: CommitTicket) {
         conn.hold_for_commit(free_bytes, ticket);
         self.tokens.insert(conn.token());
-        (self.needs_acks, self.is_in_use) = (true, true);
+        self.needs_acks = true;
+        self.is_in_use = true;
     }
 
     /// Holds a client's new replies until its ticket is committed. The first `moved_bytes` of those replies are already
@@ -44,7 +45,8 @@ impl CommitWaiters {
     /// Keeps a message's receipts until `ticket` is no longer pending.
     pub(super) fn keep_receipts(&mut self, ticket: CommitTicket, receipts: Receipts) {
         self.receipts.push_back((ticket, receipts));
-        (self.needs_acks, self.is_in_use) = (true, true);
+        self.needs_acks = true;
+        self.is_in_use = true;
     }
 
     /// Releases output whose writes are committed. `replies` holds the newest output, not yet moved to the connection.

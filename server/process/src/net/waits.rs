@@ -161,7 +161,9 @@ pub(super) fn write_reply(
                 reply.error(&protocol::ReplyError::NO_REPLICAS);
             }
         }
-        WaitCondition::Replicas { offset, disks: None, .. } => reply.integer(replication.acked_by(offset) as i64),
+        WaitCondition::Replicas { offset, disks: None, .. } => {
+            reply.integer(replication.acked_by(offset) as i64)
+        }
         WaitCondition::Replicas { disks: Some(disks), .. } if disks.own && !batch.settings.appendonly => {
             reply.error(&no_aof());
         }

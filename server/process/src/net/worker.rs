@@ -82,12 +82,20 @@ impl Worker {
 
     /// Sends the new replies, or queues them on the connection if they cannot be sent yet.
     #[inline]
-    pub(super) fn send_replies(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), ConnectionClosed> {
+    pub(super) fn send_replies(
+        &mut self,
+        guard: &BatchGuard<'_>,
+        conn: &mut Conn,
+    ) -> Result<(), ConnectionClosed> {
         self.outbox.send_replies(guard, &mut self.meter, conn)
     }
 
     /// Continues an interrupted pipeline, or reads once from the client's socket and runs the commands that are complete.
-    pub(super) fn read_and_run(&mut self, guard: &mut BatchGuard<'_>, conn: &mut Conn) -> Result<(), ConnectionClosed> {
+    pub(super) fn read_and_run(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        conn: &mut Conn,
+    ) -> Result<(), ConnectionClosed> {
         if input::is_suspended(conn) {
             return if is_abandoned(conn, guard.batch.real_ms) { Err(ConnectionClosed) } else { Ok(()) };
         }
@@ -242,7 +250,11 @@ impl Worker {
 
     /// Sends the accumulated replies in the middle of a pipeline. Returns false if the client has hit a memory or rate
     /// limit, or must wait for invalidation messages.
-    fn send_between_commands(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<bool, ConnectionClosed> {
+    fn send_between_commands(
+        &mut self,
+        guard: &BatchGuard<'_>,
+        conn: &mut Conn,
+    ) -> Result<bool, ConnectionClosed> {
         // Mark the pipeline as interrupted, so that its remaining commands run even if the write fails.
         conn.interrupt();
         let result = self.send_replies(guard, conn);
@@ -363,9 +375,8 @@ impl Worker {
         match outcome {
             Outcome::Postponed => conn.start_waiting(WaitCondition::Unpaused),
             Outcome::Stalled => conn.start_waiting(WaitCondition::Stalled),
-            Outcome::SlotHeld => {
-                conn.start_waiting(WaitCondition::SlotHeld { changes: guard.server.data.holds().slot_changes() })
-            }
+            Outcome::SlotHeld => conn
+                .start_waiting(WaitCondition::SlotHeld { changes: guard.server.data.holds().slot_changes() }),
             Outcome::Compression => conn.start_waiting(WaitCondition::Compression),
             Outcome::Backlog => conn.start_waiting(WaitCondition::Backlog),
             Outcome::Wait(wait) => conn.start_waiting(wait),

@@ -129,7 +129,8 @@ fn dry_run(start: StartupOptions, loads: bool) -> Result<(), CheckFailure> {
         say!("A start brings back the files in {}.", set.display());
         std::env::set_current_dir(set)?;
     }
-    let view = if settings.appendonly { view_of_aof(&settings)? } else { OverlayStorage::of(DiskStorage::new(".")) };
+    let view =
+        if settings.appendonly { view_of_aof(&settings)? } else { OverlayStorage::of(DiskStorage::new(".")) };
     let is_restore = has_marker || marked.is_some();
     let LoadSummary { files, freed_keys, freed_bytes } = load_data(&server, view, is_restore, give_up)?;
     if is_restore && freed_keys == 0 {

@@ -2,9 +2,9 @@
 
 use super::redact;
 use command_table::ProcessMode;
-use config::reader::{DirectiveError, Location, Origin, DirectiveVisitor};
+use config::reader::{DirectiveError, DirectiveVisitor, Location, Origin};
 use config::text_file::{SyntaxMistake, begins_comment};
-use config::{PARAMS, Settings, ParamValues, bytes_of, path_of, row_of, text_of};
+use config::{PARAMS, ParamValues, Settings, bytes_of, path_of, row_of, text_of};
 use os::{identity, is_executable};
 use protocol::Module;
 use protocol::request::split_quoted;

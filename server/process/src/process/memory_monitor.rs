@@ -96,8 +96,8 @@ impl MemoryMonitor<'_> {
 
     /// Samples memory usage and applies the policy's decision. Returns the time until the next check.
     fn check(&mut self, policy: &mut Policy, settings: &Settings) -> Duration {
-        let (changes, is_loading) =
-            (self.server.data.changes(), self.server.data.loading().get() != LoadingMode::No);
+        let changes = self.server.data.changes();
+        let is_loading = self.server.data.loading().get() != LoadingMode::No;
         self.is_written = std::mem::replace(&mut self.changes, changes) != changes || is_loading;
         self.read_limits_if_due();
         let measured_bytes = self.measure_snapshot_if_due();

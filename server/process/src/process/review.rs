@@ -2,7 +2,7 @@
 
 use super::config_file::is_of_module;
 use command_table::{FindKeys, Flags, table};
-use config::{PARAMS, Settings, ParamValues, row_of};
+use config::{PARAMS, ParamValues, Settings, row_of};
 use std::collections::BTreeMap;
 
 /// Validates another server's replies to `CONFIG GET *` and ACL LIST. Returns the errors and the warnings, neither of

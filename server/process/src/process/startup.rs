@@ -5,7 +5,7 @@
 use super::cli::StartupOptions;
 use super::config_file::ConfigPurpose;
 use super::{daemon, failed, huge_pages};
-use config::{Config, PARAMS, Settings, ParamValues, path_of, row_of, strerror, text_of};
+use config::{Config, PARAMS, ParamValues, Settings, path_of, row_of, strerror, text_of};
 use node::Server;
 use os::{crash, identity, limits, log, random, supervised, title};
 use std::io;

@@ -4,7 +4,7 @@ use super::errors::{self, raise};
 use super::redis::run_command;
 use super::state::{NativeContext, tick, with_host};
 use crate::engine::{CallResult, Host};
-use lua::{MeteredVec, Error, FrameInfo, Lua, Result, Table, Value, ValueView, number};
+use lua::{Error, FrameInfo, Lua, MeteredVec, Result, Table, Value, ValueView, number};
 use protocol::{ArgVec, Argv};
 use session::{Debugger, DebuggerAction};
 use std::rc::Rc;

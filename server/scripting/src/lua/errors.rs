@@ -1,7 +1,7 @@
 //! Converts between Lua error tables (`{err = …}`) and error replies.
 
 use super::state::InternedNames;
-use lua::{Error, FrameKind, Lua, Result, Table, StringBytes, Value, ValueView, extensions};
+use lua::{Error, FrameKind, Lua, Result, StringBytes, Table, Value, ValueView, extensions};
 use std::fmt;
 
 /// The maximum length of an error message.

@@ -114,7 +114,8 @@ impl<'a> Reader<'a> {
         let table = self.lua.table(0, 0)?;
         for _ in 0..len {
             self.lua.charge(4)?;
-            let (key, value) = (self.value()?, value_of(self)?);
+            let key = self.value()?;
+            let value = value_of(self)?;
             self.lua.raw_set(table, key, value)?;
         }
         self.only_field(name, table.into())

@@ -30,12 +30,15 @@ impl KeyAccessScope {
     /// `needs_more_slots` means that the command uses a hash slot that the script has not locked yet. Locking it now
     /// would break the lock order, which could deadlock unless there is only one IO thread.
     pub fn allows_call(self, flags: Flags, needs_more_slots: bool, io_threads: usize) -> bool {
-        !flags.intersects(UNBOUNDED) && (!needs_more_slots || self >= KeyAccessScope::NamedKeys && io_threads == 1)
+        !flags.intersects(UNBOUNDED)
+            && (!needs_more_slots || self >= KeyAccessScope::NamedKeys && io_threads == 1)
     }
 
     pub(crate) fn of_call(call: &CommandCall<'_>) -> KeyAccessScope {
         let of_name = |name| match name {
-            Argument::Text(name) => table().find(name).map(|command| KeyAccessScope::of_command(command, call)),
+            Argument::Text(name) => {
+                table().find(name).map(|command| KeyAccessScope::of_command(command, call))
+            }
             _ => Some(KeyAccessScope::Everything),
         };
         call.argument(0).filter_map(of_name).max().unwrap_or_default()

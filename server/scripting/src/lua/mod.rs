@@ -20,12 +20,12 @@ mod to_reply;
 
 use crate::ScriptingState;
 use crate::cache::{Script, Sha};
-use crate::engine::{Callable, Host, ScriptInvocation, LoadedLibrary, RunResult};
+use crate::engine::{Callable, Host, LoadedLibrary, RunResult, ScriptInvocation};
 use crate::libraries::{FunctionSpec, Library};
 use environment::StateKind;
 use foldhash::HashMap;
-use lua::{Root, Value};
 use key_access::KeyAccessScope;
+use lua::{Root, Value};
 use state::State;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -203,7 +203,12 @@ impl Interpreter {
     }
 
     /// Runs a script or function.
-    pub fn run(&mut self, common: &ScriptingState, host: &mut dyn Host, job: &ScriptInvocation<'_>) -> RunResult {
+    pub fn run(
+        &mut self,
+        common: &ScriptingState,
+        host: &mut dyn Host,
+        job: &ScriptInvocation<'_>,
+    ) -> RunResult {
         let (function, state, cjson) = match job.code {
             Callable::Script(script) => {
                 let scripts = self.for_scripts();

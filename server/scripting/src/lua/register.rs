@@ -70,7 +70,12 @@ fn positional_arguments(lua: &mut Lua) -> Result<(FunctionSpec, Function)> {
     let callback =
         function_of(lua, lua.arg(2), "second argument to redis.register_function must be a function")?;
     Ok((
-        FunctionSpec { name, description: None, flags: ScriptFlags::empty(), reach: KeyAccessScope::Everything },
+        FunctionSpec {
+            name,
+            description: None,
+            flags: ScriptFlags::empty(),
+            reach: KeyAccessScope::Everything,
+        },
         callback,
     ))
 }

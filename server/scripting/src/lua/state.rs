@@ -5,7 +5,7 @@ use super::errors::{self, ErrorTable, SourceLocation};
 use super::register::PendingLibrary;
 use super::{ErrorText, debug, to_reply};
 use crate::KeyAccessScope;
-use crate::engine::{Callable, Host, ScriptInvocation, RunResult, TickResult};
+use crate::engine::{Callable, Host, RunResult, ScriptInvocation, TickResult};
 use crate::libraries::FunctionSpec;
 use config::Identity;
 use lua::{Error, Lua, Result, Root, Str, StringHash, Table, Value, extensions};
@@ -253,7 +253,12 @@ impl State {
     }
 
     /// Runs a script or function, and writes its reply.
-    pub(super) fn run(&mut self, host: &mut dyn Host, function: Value, job: &ScriptInvocation<'_>) -> RunResult {
+    pub(super) fn run(
+        &mut self,
+        host: &mut dyn Host,
+        function: Value,
+        job: &ScriptInvocation<'_>,
+    ) -> RunResult {
         let is_debugged = host.debugger().is_some();
         if is_debugged {
             debug::begin(&mut self.lua, &self.shared, self.globals);

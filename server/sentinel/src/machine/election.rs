@@ -3,9 +3,9 @@
 //! `quorum` Sentinels must agree that the master is down. The failover also needs the votes of a majority of all known
 //! Sentinels. Each Sentinel has one vote per epoch and master, and persists that vote before sending it.
 
-use super::fast_failover::VOTE_BINDS_MS;
 use super::event::{Cx, LogLevel};
 use super::failover::{Failover, FailoverKind, Stage};
+use super::fast_failover::VOTE_BINDS_MS;
 use super::instance::{Master, PeerOpinion, Replica, Vote};
 use super::link::ExpectedReply;
 use super::profile::{EventSubject, MasterProfile};

@@ -14,9 +14,9 @@
 //! On entering `ReconfigureReplicas`, the new master is announced, and the failover can no longer be aborted.
 
 use super::Shared;
-use super::fast_failover;
 use super::election::MAX_RETRY_DELAY_MS;
 use super::event::{Action, Cx, LogLevel};
+use super::fast_failover;
 use super::instance::{Master, ReconfigState, Replica, Server};
 use super::link::ExpectedReply;
 use super::profile::{EventSubject, MasterProfile};
@@ -166,7 +166,8 @@ impl Master {
         let since_ms = failover.stage_since_ms;
         let leader = self.find_leader(cx, shared, epoch);
         if kind == FailoverKind::Early {
-            let is_over = self.early_successor(cx).is_none() || cx.steady_ms - since_ms > fast_failover::ELECTION_MS;
+            let is_over =
+                self.early_successor(cx).is_none() || cx.steady_ms - since_ms > fast_failover::ELECTION_MS;
             if is_over || self.is_vote_split(shared, epoch) {
                 let delay_ms = self.retry_delay_ms(cx, shared, epoch);
                 let has_winner = leader.is_some_and(|leader| leader != shared.my_id);
@@ -302,8 +303,8 @@ impl Master {
     }
 
     fn promote(&mut self, cx: &mut Cx<'_>, address: Address) {
-        let (is_coordinated, is_handed_over) =
-            (self.is_coordinated(), self.handed_over_to(cx) == Some(&address));
+        let is_coordinated = self.is_coordinated();
+        let is_handed_over = self.handed_over_to(cx) == Some(&address);
         let Some(replica) = self.replicas.get_mut(&address) else { return self.abort_after_timeout(cx) };
         let is_sent = if is_coordinated {
             is_handed_over || self.server.send_failover(cx, &self.profile, &address)
@@ -417,9 +418,8 @@ impl Master {
 
     fn finish_failover_if_possible(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, new: &Address) {
         let Some(failover) = &self.failover else { return };
-        let is_finished = |replica: &Replica| {
-            replica.reconfiguration == ReconfigState::Done || replica.server.down.is_down
-        };
+        let is_finished =
+            |replica: &Replica| replica.reconfiguration == ReconfigState::Done || replica.server.down.is_down;
         let finished = self
             .replicas
             .iter()

@@ -11,9 +11,9 @@
 //!   server's master role for [`VOTE_BINDS_MS`].
 
 use super::Shared;
-use super::newest_data::WaitReason;
 use super::event::{Action, Cx, LogLevel};
 use super::instance::{Master, Replica};
+use super::newest_data::WaitReason;
 use crate::address::Address;
 use crate::info::Role;
 use crate::notice::RoleVerdict;
@@ -84,7 +84,8 @@ impl Master {
     pub(super) fn is_alert(&self, now_ms: i64) -> bool {
         let is_recent =
             |at_ms: Option<i64>| at_ms.is_some_and(|at_ms| (0..ALERT_MS).contains(&(now_ms - at_ms)));
-        let (link, grace_ms) = (&self.server.link, grace_period_ms(self.profile.options.down_after_ms));
+        let link = &self.server.link;
+        let grace_ms = grace_period_ms(self.profile.options.down_after_ms);
         is_recent(link.lost_ms)
             || is_recent(self.server.new_run_ms)
             || is_recent(link.ended_ms().map(|at_ms| at_ms.saturating_add(grace_ms)))

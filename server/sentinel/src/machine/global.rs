@@ -23,7 +23,11 @@ impl Machine {
     }
 
     /// SENTINEL CONFIG SET. Reconnects to the other Sentinels if the username or password has changed.
-    pub fn set_options(&mut self, cx: &mut Cx<'_>, options: GlobalOptions) -> Result<(), UnresolvedMasterError> {
+    pub fn set_options(
+        &mut self,
+        cx: &mut Cx<'_>,
+        options: GlobalOptions,
+    ) -> Result<(), UnresolvedMasterError> {
         let start = cx.out.len();
         if !options.resolve_hostnames && !self.replace_names(cx) {
             return Err(UnresolvedMasterError);

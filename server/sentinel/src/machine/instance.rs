@@ -1,8 +1,8 @@
 //! The state that a Sentinel keeps for masters, replicas and other Sentinels.
 
-use super::fast_failover::{FastFailoverReason, MasterPosition};
 use super::event::{Cx, LogLevel};
 use super::failover::Failover;
+use super::fast_failover::{FastFailoverReason, MasterPosition};
 use super::link::Link;
 use super::profile::{EventSubject, MasterProfile};
 use super::selection::RecentReplIds;

@@ -1,7 +1,7 @@
 //! Manages the connections to one instance and tracks its responsiveness.
 
-use super::event::{Action, Cx, LinkId, LinkPurpose};
 use super::error_log::ErrorReplyLog;
+use super::event::{Action, Cx, LinkId, LinkPurpose};
 use crate::address::Address;
 use protocol::link::{CloseKind, EndpointsDigest, indicates_peer_exit};
 use std::collections::VecDeque;

@@ -1,11 +1,11 @@
 //! Periodic work: reconnecting, sending PING, INFO and hello messages, and detecting instances that are down.
 
-use super::newest_data::WaitReason;
-use super::fast_failover::VOTE_BINDS_MS;
 use super::event::{Action, Cx, LinkId, LinkPurpose, LogLevel};
 use super::failover::{Failover, Stage};
+use super::fast_failover::VOTE_BINDS_MS;
 use super::instance::{Master, Server};
 use super::link::{ExpectedReply, GREETING, Link};
+use super::newest_data::WaitReason;
 use super::profile::{EventSubject, MasterProfile};
 use super::{LinkOwner, Machine, Peer, Shared};
 use crate::address::Address;

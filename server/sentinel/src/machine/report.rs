@@ -1,11 +1,11 @@
 //! Handles replies to PING, INFO and SENTINEL IS-MASTER-DOWN-BY-ADDR.
 
+use super::error_log::first_error;
 use super::event::{Cx, LinkId, LogLevel, Reply};
 use super::failover::{Failover, Stage};
 use super::instance::{Master, ReconfigState, Replica, Vote};
 use super::link::ExpectedReply;
 use super::profile::EventSubject;
-use super::error_log::first_error;
 use super::{Action, LinkOwner, Machine, Shared};
 use crate::address::Address;
 use crate::info::{Info, Role};
@@ -188,7 +188,8 @@ impl Master {
             replica.offset = info.replica_offset.unwrap_or(replica.offset);
             replica.announced = info.replica_announced.unwrap_or(replica.announced);
             if info.master_link_up && replica.follows(cx, &master) {
-                (replica.synced_ms, replica.served_ms) = (Some(now_ms), None);
+                replica.synced_ms = Some(now_ms);
+                replica.served_ms = None;
             }
         }
         if shared.is_tilted() || replica.server.is_same_process(&self.server) {

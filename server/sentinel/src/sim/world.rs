@@ -6,8 +6,8 @@ use super::network::{Network, Proxy};
 use super::replication::Clients;
 use super::server::{Dir, Link, Server};
 use crate::{
-    Action, Address, Conf, Cx, Event, Hello, HostCache, LinkId, LinkPurpose, Machine, MasterConf, MasterOptions,
-    Notice, Reply, Timing,
+    Action, Address, Conf, Cx, Event, Hello, HostCache, LinkId, LinkPurpose, Machine, MasterConf,
+    MasterOptions, Notice, Reply, Timing,
 };
 use protocol::link::{CloseKind, EndpointsDigest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

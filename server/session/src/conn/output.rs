@@ -8,7 +8,7 @@
 use super::{Conn, REPLIES_BYTES};
 use crate::output::REUSED_BYTES_MAX;
 use crate::uncommitted::UncommittedOutput;
-use crate::{OutputBuffer, Session, CommitTicket};
+use crate::{CommitTicket, OutputBuffer, Session};
 use config::BufferLimit;
 use os::write_some;
 use protocol::{Reply, ReplyError};
@@ -124,7 +124,8 @@ impl Conn {
             replies.clear();
         } else {
             // An oversized buffer is not reused, so take it over instead of copying the unsent part.
-            self.output = OutputBuffer::from((mem::replace(replies, Vec::with_capacity(REPLIES_BYTES)), written));
+            self.output =
+                OutputBuffer::from((mem::replace(replies, Vec::with_capacity(REPLIES_BYTES)), written));
         }
         Ok(written)
     }

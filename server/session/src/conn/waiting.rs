@@ -49,12 +49,14 @@ impl Conn {
 
     /// Suspends the client until its user is back within its rate limits.
     pub fn delay(&mut self, delay: DelayGuard) {
-        self.waiting = Some(WaitState { _delay: Some(delay), ..WaitState::new(WaitCondition::Delayed, None) });
+        self.waiting =
+            Some(WaitState { _delay: Some(delay), ..WaitState::new(WaitCondition::Delayed, None) });
     }
 
     /// Delays the reply to a failed login until `deadline_ms`.
     pub fn delay_reply(&mut self, late_reply: Vec<u8>, deadline_ms: i64) {
-        self.waiting = Some(WaitState { late_reply, ..WaitState::new(WaitCondition::LoginFailed, Some(deadline_ms)) });
+        self.waiting =
+            Some(WaitState { late_reply, ..WaitState::new(WaitCondition::LoginFailed, Some(deadline_ms)) });
     }
 
     /// Records whether a waiting client is in its thread's wait lists. Returns true if this changed the flag.

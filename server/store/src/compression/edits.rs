@@ -78,8 +78,8 @@ impl Dataset {
         edit: impl FnOnce(&mut EntryMut<'_>) -> R,
     ) -> R {
         let length_class = |entry: &Entry| entry.compressible().map(|string| string.len().ilog2());
-        let (old_class, compressed_bytes) =
-            (length_class(entry), entry.is_compressed().then(|| entry.unshared_bytes()));
+        let old_class = length_class(entry);
+        let compressed_bytes = entry.is_compressed().then(|| entry.unshared_bytes());
         let result = edit(entry);
         let must_compress = match (compressed_bytes, length_class(entry)) {
             (_, None) => false,
@@ -95,7 +95,8 @@ impl Dataset {
 
     /// Schedules the recompression of `entry`. Returns false if the budget is used up.
     fn compress_later(&self, db: usize, entry: &Entry, compressed_bytes: usize) -> bool {
-        let (key, due_ms) = (entry.key(), clock::steady_ms() + PLAIN_MS);
+        let key = entry.key();
+        let due_ms = clock::steady_ms() + PLAIN_MS;
         let plain_bytes = entry.unshared_bytes();
         let charge = QUEUED
             .charge(plain_bytes.saturating_sub(compressed_bytes) + size_of::<EditedString>() + key.len());

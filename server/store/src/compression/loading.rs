@@ -74,7 +74,8 @@ impl Dataset {
             return false;
         }
         self.compress_edited_strings(clock::steady_ms());
-        let (mut guard, began) = (self.compression_state_of(keyspace), clock::monotonic());
+        let mut guard = self.compression_state_of(keyspace);
+        let began = clock::monotonic();
         let mut worker = CompressionWorker::new(self, keyspace, &mut guard);
         let may_train = worker.state.loaded_dictionary.is_none()
             || item == LoadedItem::Command && worker.metrics().is_tight();
@@ -104,11 +105,13 @@ impl Dataset {
             return;
         }
         self.compress_edited_strings(i64::MAX);
-        let (mut guard, began) = (self.compression_state_of(keyspace), clock::monotonic());
+        let mut guard = self.compression_state_of(keyspace);
+        let began = clock::monotonic();
         let has_time = || !self.is_replica() || began.elapsed() < REPLICA_TIMEOUT;
         let mut worker = CompressionWorker::new(self, keyspace, &mut guard);
         worker.try_loaded_dictionary();
-        let (metrics, has_dictionary) = (worker.metrics(), worker.state.loaded_dictionary.is_some());
+        let metrics = worker.metrics();
+        let has_dictionary = worker.state.loaded_dictionary.is_some();
         if has_dictionary && !metrics.is_over_limit() {
             // Skip the review, because the node that saved these keys has already checked that the dictionary suits
             // them.

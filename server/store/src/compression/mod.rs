@@ -131,7 +131,11 @@ impl<'a> CompressionWorker<'a> {
         let now_ms = clock::steady_ms();
         let is_renewed =
             matches!(verdict, ReviewOutcome::Replaced(_)) || preference == DictionaryPreference::New;
-        self.state.schedule.note_review(DatasetMetrics { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
+        self.state.schedule.note_review(
+            DatasetMetrics { now_ms, ..before },
+            now_ms - before.now_ms,
+            is_renewed,
+        );
         match verdict {
             ReviewOutcome::Replaced(conversion) => {
                 self.data.compression.trainings.fetch_add(1, Relaxed);
@@ -146,7 +150,8 @@ impl<'a> CompressionWorker<'a> {
 
     fn begin_conversion(&mut self, conversion: RecompressionPass) {
         self.state.conversion = Some((conversion, Duration::ZERO));
-        (self.state.has_unvisited_keys, self.state.steps_over_limit) = (false, 0);
+        self.state.has_unvisited_keys = false;
+        self.state.steps_over_limit = 0;
     }
 
     fn publish_status(&self) {

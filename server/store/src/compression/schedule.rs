@@ -134,15 +134,20 @@ mod tests {
 
     #[test]
     fn less_growth_causes_a_review_near_the_limit() {
-        let is_due = |used_bytes, limit_bytes| due(DatasetMetrics { used_bytes, limit_bytes, ..REVIEWED }).is_some();
+        let is_due =
+            |used_bytes, limit_bytes| due(DatasetMetrics { used_bytes, limit_bytes, ..REVIEWED }).is_some();
         assert_eq!([is_due(3200, 10_000), is_due(3201, 10_000)], [false, true]);
         assert_eq!([is_due(1700, 2000), is_due(1701, 2000)], [false, true]);
-        assert_eq!([1599, 1600].map(|keys| due(DatasetMetrics { keys, ..REVIEWED }).is_some()), [false, true]);
+        assert_eq!(
+            [1599, 1600].map(|keys| due(DatasetMetrics { keys, ..REVIEWED }).is_some()),
+            [false, true]
+        );
     }
 
     #[test]
     fn keys_that_fill_the_room_of_a_conversion_count_as_growth() {
-        let (full, mut schedule) = (DatasetMetrics { limit_bytes: 1600, ..REVIEWED }, ReviewSchedule::new(REVIEWED));
+        let (full, mut schedule) =
+            (DatasetMetrics { limit_bytes: 1600, ..REVIEWED }, ReviewSchedule::new(REVIEWED));
         schedule.note_review(full, 30, true);
         assert!(!schedule.is_outgrown(&full));
         schedule.note_conversion(full, 30, 500);

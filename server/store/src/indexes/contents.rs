@@ -275,7 +275,8 @@ impl IndexContents {
     }
 
     fn publish(&self, index: MutexGuard<'_, Arc<Index>>) {
-        let (memory_bytes, orphan_bytes) = (index.memory_bytes(), index.orphan_bytes());
+        let memory_bytes = index.memory_bytes();
+        let orphan_bytes = index.orphan_bytes();
         self.documents.store(index.len(), Relaxed);
         self.memory_bytes.store(memory_bytes, Relaxed);
         self.orphan_bytes.store(orphan_bytes, Relaxed);

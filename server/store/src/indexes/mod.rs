@@ -33,7 +33,7 @@ use crate::lazyfree;
 use arc_swap::ArcSwap;
 use os::log;
 use parking_lot::Mutex;
-use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION, RecordKind, Record};
+use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION, Record, RecordKind};
 use rpds::{ListSync, RedBlackTreeMapSync};
 use search::Definition;
 use sha1::{Digest, Sha1};
@@ -224,8 +224,9 @@ impl Indexes {
         for name in taken.names(RecordKind::Index) {
             let earlier = set.remove(name);
             let scan = |definition: &Definition| scan(definition, earlier.as_deref());
-            let new =
-                taken.get(RecordKind::Index, name).and_then(|record| build(name, record, earlier.as_ref(), scan));
+            let new = taken
+                .get(RecordKind::Index, name)
+                .and_then(|record| build(name, record, earlier.as_ref(), scan));
             gone.extend(
                 earlier.filter(|earlier| !new.as_ref().is_some_and(|new| new.shares_contents(earlier))),
             );
@@ -233,7 +234,8 @@ impl Indexes {
                 set.insert(index);
             }
         }
-        let with_synonyms = taken.names(RecordKind::Synonyms).filter_map(|part| set.get(part.split_last()?.1));
+        let with_synonyms =
+            taken.names(RecordKind::Synonyms).filter_map(|part| set.get(part.split_last()?.1));
         for index in with_synonyms {
             set.update_synonyms(index);
         }
@@ -330,7 +332,8 @@ fn build(
 ) -> Option<Arc<LiveIndex>> {
     let args: Vec<&[u8]> = std::iter::once(name).chain(record.words.iter().map(Vec::as_slice)).collect();
     let definition = Definition::parse(&args).inspect_err(|error| {
-        let (name, error) = (String::from_utf8_lossy(name), error.to_string());
+        let name = String::from_utf8_lossy(name);
+        let error = error.to_string();
         log::warning(&format!(
             "The search index '{}' is not built: {}",
             log::user_data(&name),

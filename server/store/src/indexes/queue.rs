@@ -226,7 +226,8 @@ impl Queue {
     }
 
     pub(super) fn set_size(&mut self, size: IndexSize) {
-        (self.size, self.taken_removals) = (size, 0);
+        self.size = size;
+        self.taken_removals = 0;
         self.estimate_garbage();
     }
 

@@ -152,7 +152,9 @@ impl<'a> MultiSlotGuards<'a> {
         match &self.index {
             None => search(),
             Some(GuardLookup::Sorted(index)) => index.position(place).map_or_else(search, Ok),
-            Some(GuardLookup::Added(positions)) => positions.get(&rank(place)).copied().ok_or(self.guards.len()),
+            Some(GuardLookup::Added(positions)) => {
+                positions.get(&rank(place)).copied().ok_or(self.guards.len())
+            }
         }
     }
 
@@ -163,8 +165,8 @@ impl<'a> MultiSlotGuards<'a> {
             positions.insert(rank(place), at);
         } else {
             let positions = self.guards.iter().enumerate().map(|(at, &(place, _))| (rank(place), at));
-            self.index =
-                (self.guards.len() >= INDEXED_KEYS).then(|| GuardLookup::Added(Box::new(positions.collect())));
+            self.index = (self.guards.len() >= INDEXED_KEYS)
+                .then(|| GuardLookup::Added(Box::new(positions.collect())));
         }
     }
 
@@ -262,7 +264,8 @@ impl<'a> Keys<'a> {
     /// Requires: no thread that holds `place` can wait for a slot that this command has locked. That would deadlock.
     pub fn lock_more(&mut self, place: DbSlot) {
         let guard = lock_and_wait(self.data, place, self.rules.writes);
-        let (place, many) = ((guard.db_index(), guard.slot()), self.guards.many());
+        let place = (guard.db_index(), guard.slot());
+        let many = self.guards.many();
         if let Err(at) = many.find(place) {
             many.insert(at, place, guard);
         }

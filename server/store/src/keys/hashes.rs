@@ -8,7 +8,7 @@ use super::Keys;
 use keyspace::types::ExpiringFields;
 use keyspace::types::hash::{HashValue, LiveFields};
 use keyspace::types::set::{LiveMembers, SetValue};
-use keyspace::{Entry, Ref, ExpiringFieldsMut};
+use keyspace::{Entry, ExpiringFieldsMut, Ref};
 use protocol::ReplyError;
 
 /// A lookup on a master removes all of a value's expired fields if there are at most this many.

@@ -28,7 +28,8 @@ impl GrowthLimit {
                 let free_bytes = percent_of(bytes, FREE_GROWTH_PERCENT).saturating_sub(foreign_bytes);
                 free_bytes.max(sample.resident_bytes + room_bytes / ROOM_FRACTION)
             };
-            (self.bytes, self.set_at_ms) = (sample.limits.iter().map(in_group).min(), sample.now_ms);
+            self.bytes = sample.limits.iter().map(in_group).min();
+            self.set_at_ms = sample.now_ms;
         }
         // Set no limit on a replica, because it cannot pause its master's writes.
         plan.resident_limit_bytes = self.bytes.filter(|_| !sample.is_replica);

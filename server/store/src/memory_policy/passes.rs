@@ -85,8 +85,8 @@ impl MemoryUsage {
 
     /// Returns the share of a core for a pass that is not urgent.
     fn cpu_percent(&self, settings: &Settings) -> u32 {
-        let (lower, upper) =
-            (f64::from(settings.defrag_lower_percent), f64::from(settings.defrag_upper_percent));
+        let lower = f64::from(settings.defrag_lower_percent);
+        let upper = f64::from(settings.defrag_upper_percent);
         let level = ((self.waste_percent() - lower) / (upper - lower).max(1.0)).clamp(0.0, 1.0);
         let range = settings.defrag_cpu_max_percent.saturating_sub(settings.defrag_cpu_min_percent);
         settings.defrag_cpu_min_percent + (level * f64::from(range)) as u32
@@ -181,7 +181,8 @@ mod tests {
 
     /// Returns the seconds in which passes begin. They take no time, and gain nothing.
     fn passes(seconds: i64, pressure: Pressure, usage_at: impl Fn(i64) -> MemoryUsage) -> Vec<i64> {
-        let (mut schedule, settings) = (DefragSchedule::default(), Settings::from_values(&ParamValues::default()));
+        let (mut schedule, settings) =
+            (DefragSchedule::default(), Settings::from_values(&ParamValues::default()));
         let is_start = |&second: &i64| {
             let is_due = schedule.is_due(usage_at(second), pressure, &settings, second * 1000);
             if is_due {
@@ -232,7 +233,8 @@ mod tests {
 
     #[test]
     fn free_pages_need_no_pass_and_only_growth_near_a_limit_is_urgent() {
-        let (mut schedule, settings) = (DefragSchedule::default(), Settings::from_values(&ParamValues::default()));
+        let (mut schedule, settings) =
+            (DefragSchedule::default(), Settings::from_values(&ParamValues::default()));
         assert!(!schedule.begin(usage(200, 5), Pressure::Tight, &settings));
         assert!(schedule.begin(usage(200, 30), Pressure::Tight, &settings));
         assert!(!schedule.is_urgent(usage(100, 130), Pressure::Tight));

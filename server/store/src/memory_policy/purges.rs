@@ -28,7 +28,12 @@ pub(super) struct PurgeSchedule {
 
 impl PurgeSchedule {
     /// Returns whether free pages must be released immediately. Must be called for each sample.
-    pub(crate) fn is_due_near_limit(&mut self, usage: MemoryUsage, pressure: Pressure, is_purged: bool) -> bool {
+    pub(crate) fn is_due_near_limit(
+        &mut self,
+        usage: MemoryUsage,
+        pressure: Pressure,
+        is_purged: bool,
+    ) -> bool {
         self.least_waste_bytes =
             usage.waste_bytes.min(if is_purged { u64::MAX } else { self.least_waste_bytes });
         pressure > Pressure::Low

@@ -86,7 +86,8 @@ impl BroadcastTracker {
 
     /// Registers a client as a listener for each of its prefixes.
     pub(super) fn join(&self, session: &Session, options: &TrackingOptions) {
-        let listener = BroadcastClient { client: session.id(), thread: session.thread(), no_loop: options.no_loop };
+        let listener =
+            BroadcastClient { client: session.id(), thread: session.thread(), no_loop: options.no_loop };
         let mut prefixes = self.prefixes.write();
         for prefix in &options.prefixes {
             prefixes.entry(prefix.clone()).or_default().push(listener);

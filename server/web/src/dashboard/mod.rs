@@ -153,7 +153,8 @@ impl Dashboard {
 
     /// Returns the login's user, unless that user was deleted or disabled, or no longer has this password.
     fn user_of(&self, login: &Login) -> Option<Arc<User>> {
-        let user = self.server.acl.authenticate(login.user.as_bytes(), &PasswordHash::of(login.password.as_bytes()));
+        let user =
+            self.server.acl.authenticate(login.user.as_bytes(), &PasswordHash::of(login.password.as_bytes()));
         user.filter(|user| !self.evades_certificates(user))
     }
 

@@ -3,7 +3,7 @@
 use super::code_list;
 use balas_tests::calls::Stage;
 use balas_tests::http;
-use commands::{MetricGroup, InfoExposure, Metric, MetricKind, Metrics, PrometheusExposure};
+use commands::{InfoExposure, Metric, MetricGroup, MetricKind, Metrics, PrometheusExposure};
 
 const INTRODUCTION: &str = "\
 # Metrics

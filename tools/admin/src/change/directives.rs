@@ -2,7 +2,7 @@
 
 use super::nodes::{Node, TargetNodes};
 use super::stages::{Stage, Step};
-use super::{write_rejection, users};
+use super::{users, write_rejection};
 use crate::program::suggest;
 use backup::usable_bytes;
 use client::{Info, field, printable};

@@ -2,7 +2,7 @@
 
 use super::nodes::TargetNodes;
 use super::stages::{Stage, Step};
-use common::approval::{AffectedData, LossKind, Loss};
+use common::approval::{AffectedData, Loss, LossKind};
 use std::cell::Cell;
 use std::rc::Rc;
 use survey::setup::{NodeSetup, SetupCategory, command, digest, rules};

@@ -135,7 +135,12 @@ fn reason_of(error: &Error) -> String {
     }
 }
 
-fn run_stage(nodes: &mut TargetNodes, stage: &Stage, saves: bool, interrupt: &Interrupt) -> Result<(), Error> {
+fn run_stage(
+    nodes: &mut TargetNodes,
+    stage: &Stage,
+    saves: bool,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
     let mut failures =
         Vec::from_iter(stage.absent(nodes).iter().map(|error| format!("not reached: {error}")));
     let mut done = Vec::new();

@@ -5,7 +5,7 @@ use super::nodes::Node;
 use client::{Info, attribute};
 use common::progress::counted;
 use survey::setup::SetupCategory;
-use survey::{Error, SyncReplicationInfo, InSyncStatus, Role};
+use survey::{Error, InSyncStatus, Role, SyncReplicationInfo};
 
 /// A view of a node's configuration with one directive overridden.
 struct ProposedConfig<'a> {
@@ -70,8 +70,8 @@ pub(super) fn warning(node: &mut Node, name: &str, value: &str) -> Result<Option
 }
 
 fn few_good_replicas(changed: &ProposedConfig<'_>, info: &Info) -> Option<String> {
-    let (needed, lag_max_s) =
-        (changed.number("min-replicas-to-write"), changed.number("min-replicas-max-lag"));
+    let needed = changed.number("min-replicas-to-write");
+    let lag_max_s = changed.number("min-replicas-max-lag");
     let is_good = |line: &str| {
         let lag_s = attribute(line, ',', "lag").and_then(|lag| lag.parse::<u64>().ok());
         attribute(line, ',', "state") == Some("online") && lag_s.is_none_or(|lag_s| lag_s <= lag_max_s)

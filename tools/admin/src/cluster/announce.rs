@@ -8,7 +8,7 @@ use crate::args::announce::{AnnounceArgs, PortMapping};
 use client::Auth;
 use common::approval::{LossPermit, Plan};
 use common::print_line;
-use local::dir::{DeploymentKind, DeploymentDir, Role};
+use local::dir::{DeploymentDir, DeploymentKind, Role};
 use operations::cluster::Member;
 use operations::steady::TIMEOUT_MS;
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 //! Cleanup starts when this process's standard input closes, as it does if `balas cluster run` is killed, or when the
 //! directory disappears. Nodes that the user's command has restarted are killed too.
 
-use local::dir::{DeploymentKind, DeploymentDir, NodeDir};
+use local::dir::{DeploymentDir, DeploymentKind, NodeDir};
 use local::process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

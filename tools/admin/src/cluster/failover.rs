@@ -12,7 +12,7 @@ use client::topology::{Node, View};
 use client::{Address, Auth, Client, Router, Value};
 use common::approval::{AffectedData, Approval, ConfirmOptions, KeySelection, Loss, LossPermit, Plan};
 use common::{output, print_line};
-use local::dir::{DeploymentKind, DeploymentDir, NodeDir, Role};
+use local::dir::{DeploymentDir, DeploymentKind, NodeDir, Role};
 use local::process::{self, Launcher};
 use operations::{cluster::view_of, replicas};
 use serde_json::json;
@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::{Stopwatch, wait_for};
 use survey::machines::MASTERS_MIN;
 use survey::table::plural;
-use survey::{Error, SyncReplicationInfo, InSyncStatus, Interrupt, Survey, rules};
+use survey::{Error, InSyncStatus, Interrupt, Survey, SyncReplicationInfo, rules};
 
 const KEYS: usize = 100;
 

@@ -5,7 +5,7 @@ use client::{Address, Info};
 use common::output::print_json;
 use common::problems;
 use serde::Serialize;
-use survey::{Error, SyncReplicationInfo, Migration, Role, Survey, rules};
+use survey::{Error, Migration, Role, Survey, SyncReplicationInfo, rules};
 
 #[derive(Serialize)]
 pub(super) struct Report {

@@ -152,7 +152,8 @@ fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
             format!("{}, and it may need the replica", absent.error)
         }
         [first, .., last] if !is_empty_master(cluster.node(first)) && is_empty_master(cluster.node(last)) => {
-            let (first, last) = (&cluster.node(first).address, &cluster.node(last).address);
+            let first = &cluster.node(first).address;
+            let last = &cluster.node(last).address;
             format!("{last} needs the replica, but so does {first}, unless a node returns to it")
         }
         _ => return None,
@@ -267,7 +268,8 @@ fn fix(args: &FixArgs, interrupt: &Interrupt) -> Result<(), Error> {
     if repairs.is_empty() {
         print_line!("No slots need repair.");
     }
-    let permit = LossPermit::to_delete(args.abandon_unreachable.then(|| AffectedData::Keys(KeySelection::all())));
+    let permit =
+        LossPermit::to_delete(args.abandon_unreachable.then(|| AffectedData::Keys(KeySelection::all())));
     let Some(approval) = changer.approve(&permit)?.filter(|_| !repairs.is_empty()) else { return Ok(()) };
     if args.abandon_unreachable {
         // Check again: a master may have come back while we were waiting for confirmation.

@@ -3,9 +3,9 @@
 use super::temporary::TempDeployment;
 use crate::args::RunArgs;
 use common::print_error;
-use local::template::DeploymentTemplate;
 use local::dir::{DeploymentDir, Role};
 use local::options::StartCommand;
+use local::template::DeploymentTemplate;
 use local::up::LocalDeployment;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp};

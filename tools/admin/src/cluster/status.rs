@@ -8,7 +8,7 @@ use client::{Address, Info};
 use common::print_line;
 use protocol::SLOT_COUNT;
 use survey::table::{self, Align, Table};
-use survey::{Error, SyncReplicationInfo, InSyncStatus, Survey, rules};
+use survey::{Error, InSyncStatus, Survey, SyncReplicationInfo, rules};
 
 pub(super) fn run(args: &InspectArgs) -> Result<(), Error> {
     let survey = check::survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
@@ -78,7 +78,10 @@ fn row(node: &Node, survey: &Survey) -> Vec<String> {
         let memory = info.number("used_memory").map_or(String::new(), table::bytes);
         cells.extend([memory, info.keys().to_string(), hit_rate(info)]);
         let lag = |_| table::lag(info, master.and_then(|master| survey.info(master)));
-        cells.extend([node.master.as_ref().map_or(String::new(), lag), replication(&SyncReplicationInfo::of(info))]);
+        cells.extend([
+            node.master.as_ref().map_or(String::new(), lag),
+            replication(&SyncReplicationInfo::of(info)),
+        ]);
     } else {
         cells.push("no answer".to_owned());
     }

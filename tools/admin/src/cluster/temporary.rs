@@ -6,10 +6,10 @@
 use super::cleaner::{Cleaner, PREFIX};
 use super::up;
 use crate::sentinel;
-use local::template::DeploymentTemplate;
 use local::dir::{self, DeploymentDir, NewNode};
 use local::options::{Options, Topology};
 use local::ports::ReservedPorts;
+use local::template::DeploymentTemplate;
 use local::up::LocalDeployment;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

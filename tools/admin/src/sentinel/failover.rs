@@ -43,7 +43,8 @@ pub(super) fn run(args: &SentinelFailoverArgs, interrupt: &Interrupt) -> Result<
 
 pub(super) fn test(args: &SentinelFailoverTestArgs, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
-    let (seed, logins) = (&args.failover.seed.sentinel, args.failover.seed.login.load()?);
+    let seed = &args.failover.seed.sentinel;
+    let logins = args.failover.seed.login.load()?;
     let (name, group) = healthy_group(&args.failover, &logins)?;
     let old = group.first.views[0].master_address();
     let method = if args.no_pause { FailoverMethod::Forced } else { FailoverMethod::of(&group) };

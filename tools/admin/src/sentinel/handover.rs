@@ -125,7 +125,11 @@ impl Handover<'_> {
             FailoverMethod::Coordinated { .. } => self.coordinate(sentinel, interrupt)?,
             FailoverMethod::Paused(_) => self.pause_and_force(sentinel, interrupt)?,
             FailoverMethod::Forced => {
-                approval.require(&[Loss::deletion(self.old, AffectedData::LastWrites(KeySelection::all()), None)])?;
+                approval.require(&[Loss::deletion(
+                    self.old,
+                    AffectedData::LastWrites(KeySelection::all()),
+                    None,
+                )])?;
                 sentinel.request(&["SENTINEL", "FAILOVER", self.name])?;
                 let outcome = wait_for("a new master", TIMEOUT_MS, interrupt, || self.outcome(sentinel))?;
                 self.require_promotion(outcome, address)?
@@ -190,7 +194,9 @@ impl Handover<'_> {
             Err(Error::Node(error))
                 if error.address == *sentinel.address() && error.cause.code().is_empty() => {}
             Err(error) => {
-                interrupt_message::set("No failover was requested, and writes continue. Run the same command again.");
+                interrupt_message::set(
+                    "No failover was requested, and writes continue. Run the same command again.",
+                );
                 old.request(&["CLIENT", "UNPAUSE"])?;
                 return Err(error);
             }

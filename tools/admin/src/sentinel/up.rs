@@ -85,7 +85,8 @@ fn wait_healthy(dir: &DeploymentDir, auth: &Auth, interrupt: &Interrupt) -> Resu
 /// Returns a reason to keep waiting if a new Sentinel has not yet discovered all nodes. This is a separate check
 /// because a failover can become possible before discovery is complete.
 fn still_discovering(group: &SentinelGroup, dir: &DeploymentDir) -> Option<String> {
-    let (servers, sentinels) = (dir.with_role(Role::Server).count(), dir.with_role(Role::Sentinel).count());
+    let servers = dir.with_role(Role::Server).count();
+    let sentinels = dir.with_role(Role::Sentinel).count();
     let lacks_nodes = |view: &View| view.replicas.len() + 1 < servers || view.sentinel_count() < sentinels;
     let (address, _) =
         group.answers().find(|(_, answer)| dir.is_new() && answer.views.iter().any(lacks_nodes))?;

@@ -16,7 +16,8 @@ pub(super) fn measure(args: &MemoryArgs) -> Result<Report, Error> {
     let sources = args.sources.iter().map(|path| Location::parse(path, args.storage, WAIT_S));
     let archive =
         backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest, args.series.as_deref())?;
-    let (mut tally, mut estimator) = (UsageAccumulator::new(&args.separators), Estimator::default());
+    let mut tally = UsageAccumulator::new(&args.separators);
+    let mut estimator = Estimator::default();
     let bar = progress::of_bytes("reading", archive.bytes());
     for file in &archive.files {
         let source = &printable(file.path.display().to_string());

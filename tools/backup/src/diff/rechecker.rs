@@ -120,7 +120,8 @@ impl Rechecker<'_> {
         let early = queue.stage();
         let limit_ms = if early == Stage::Quick { limit_ms.min(QUICK_MS) } else { limit_ms };
         for round in 1.. {
-            let (keys, differences) = (suspects.len(), self.report.differences());
+            let keys = suspects.len();
+            let differences = self.report.differences();
             self.progress
                 .line(|| format!("Rechecking {}. Differences so far: {differences}.", plural(keys, "key")));
             let stage = if round >= 2 && began.elapsed_ms() >= limit_ms { Stage::Last } else { early };

@@ -173,7 +173,9 @@ impl LiveSide {
         progress: &Progress,
         has_read: &mut bool,
     ) -> Result<Vec<KeySummaries>, Error> {
-        let (gaps, read_keys, abort) = (Mutex::new(BTreeMap::new()), Mutex::new(0), AbortFlag::default());
+        let gaps = Mutex::new(BTreeMap::new());
+        let read_keys = Mutex::new(0);
+        let abort = AbortFlag::default();
         let expected = self.nodes.iter().map(|node| node.info.keys()).sum();
         progress.bar.inc_length(expected);
         let advance = |keys| {

@@ -54,7 +54,11 @@ impl AffectedKeys {
         AffectedKeys { slots: vec![KeyTotals::default(); SLOT_COUNT], databases: BTreeMap::new() }
     }
 
-    fn of_scope(target: &mut Target, job: &RestoreJob, indexes: &IndexRestorePlan) -> Result<AffectedKeys, Error> {
+    fn of_scope(
+        target: &mut Target,
+        job: &RestoreJob,
+        indexes: &IndexRestorePlan,
+    ) -> Result<AffectedKeys, Error> {
         let census = Mutex::new(AffectedKeys::new());
         let slots = job.scope.with_doubtful();
         in_parallel(&mut target.masters, |master| {

@@ -6,7 +6,7 @@ use super::indexes::IndexRestorePlan;
 use super::libraries::LibraryRestorePlan;
 use super::target::Target;
 use super::{ExistingKeysPolicy, RestoreJob};
-use common::approval::{AffectedData, LossKind, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Loss, LossKind, LossPermit, Plan};
 use common::progress::counted;
 use survey::Error;
 

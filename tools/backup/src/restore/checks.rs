@@ -8,7 +8,7 @@ use common::progress::counted;
 use persistence::rdb::{TargetServer, library};
 use protocol::Slot;
 use records::CHECKPOINT_KEY;
-use survey::{Error, SyncReplicationInfo, InSyncStatus};
+use survey::{Error, InSyncStatus, SyncReplicationInfo};
 
 /// Fails if `mode` requires an empty target but the target has keys. `is_unfinished` says whether the target has an
 /// unfinished restore with different files or options, which the error then mentions.

@@ -6,7 +6,7 @@ use super::target::Target;
 use super::{ExistingKeysPolicy, RestoreJob};
 use crate::index_info;
 use client::{Value, field, printable};
-use common::approval::{AffectedData, Approval, LossKind, Loss, Plan};
+use common::approval::{AffectedData, Approval, Loss, LossKind, Plan};
 use common::print_line;
 use persistence::index_catalog::{Catalog, RecordKind};
 use persistence::rdb::TargetServer;
@@ -145,8 +145,9 @@ impl IndexRestorePlan {
         drops_others: bool,
         job: &RestoreJob,
     ) -> Option<LossKind> {
-        let is_saved =
-            [RecordKind::Index, RecordKind::Alias].iter().any(|kind| job.contents.indexes.get(*kind, name).is_some());
+        let is_saved = [RecordKind::Index, RecordKind::Alias]
+            .iter()
+            .any(|kind| job.contents.indexes.get(*kind, name).is_some());
         match job.mode {
             _ if !job.has_all_documents() || is_equal == Some(true) => None,
             ExistingKeysPolicy::Refuse if is_equal == Some(false) => Some(LossKind::Overwrite),
@@ -233,7 +234,9 @@ impl IndexRestorePlan {
             add("dictionary", [b"FT.DICTADD", name].into_iter().chain(list.terms()).collect())?;
         }
         let is_saved = |index: &&Definition| {
-            saved.get(RecordKind::Index, index.name()).is_some_and(|record| record.words == index.arguments()[1..])
+            saved
+                .get(RecordKind::Index, index.name())
+                .is_some_and(|record| record.words == index.arguments()[1..])
         };
         for name in self.resulting.iter().filter(is_saved).map(Definition::name) {
             for (group, terms) in saved.list(RecordKind::Synonyms, name).terms_by_group() {
@@ -274,7 +277,9 @@ impl IndexRestorePlan {
 /// for FT._LIST, which requires `@admin`.
 fn saved_names_in_use(target: &mut Target, job: &RestoreJob) -> Result<Vec<Vec<u8>>, Error> {
     let mut names = Vec::new();
-    for (name, _) in [RecordKind::Index, RecordKind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind)) {
+    for (name, _) in
+        [RecordKind::Index, RecordKind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind))
+    {
         names.extend(resolve(target, name)?.filter(|index| index == name));
     }
     Ok(names)

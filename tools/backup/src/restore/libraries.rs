@@ -3,7 +3,7 @@
 use super::RestoreJob;
 use super::target::{Master, Target};
 use client::printable;
-use common::approval::{AffectedData, Approval, LossKind, Loss, Plan};
+use common::approval::{AffectedData, Approval, Loss, LossKind, Plan};
 use persistence::rdb::functions;
 use protocol::slot_set::SlotSet;
 use survey::Error;
@@ -21,7 +21,8 @@ pub(super) struct LibraryRestorePlan {
 
 impl LibraryRestorePlan {
     pub(super) fn compare(target: &mut Target, job: &RestoreJob) -> Result<LibraryRestorePlan, Error> {
-        let mut libraries = LibraryRestorePlan { slots: job.scope.with_doubtful(), ..LibraryRestorePlan::default() };
+        let mut libraries =
+            LibraryRestorePlan { slots: job.scope.with_doubtful(), ..LibraryRestorePlan::default() };
         if job.scope.pattern.is_some() || job.contents.libraries.is_empty() {
             return Ok(libraries);
         }

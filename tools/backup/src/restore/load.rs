@@ -73,7 +73,8 @@ impl Loader<'_> {
             None => raw.form.append_payload(&mut self.payload, value, &raw.supplement),
         }
         self.batch.push_restore(key, &self.payload);
-        (self.batch.db, self.last) = (key.db, position);
+        self.batch.db = key.db;
+        self.last = position;
         Ok(())
     }
 

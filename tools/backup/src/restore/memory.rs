@@ -265,8 +265,10 @@ fn small_table_bytes(info: &Info) -> u64 {
 
 fn needed_bytes(slot: &SlotUsage, master: &Master, is_rounded: bool) -> u64 {
     let (per_key, per_expiry, per_element) = overheads(master);
-    let overhead =
-        slot.keys * per_key + slot.expiring_keys * per_expiry + slot.memory.unpacked_elements * per_element + slot.memory.omitted_tables * small_table_bytes(&master.info);
+    let overhead = slot.keys * per_key
+        + slot.expiring_keys * per_expiry
+        + slot.memory.unpacked_elements * per_element
+        + slot.memory.omitted_tables * small_table_bytes(&master.info);
     slot.memory.bytes.saturating_add(overhead + if is_rounded { slot.rounding_bytes } else { 0 })
 }
 

@@ -32,7 +32,7 @@ use crate::series;
 use changes::RestoreChanges;
 use checkpoint::Checkpoint;
 use client::RestoreState;
-use common::approval::{AffectedData, Approval, LossKind, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, Approval, Loss, LossKind, LossPermit, Plan};
 use common::progress::counted;
 use common::{print_error, print_line};
 use protocol::Slot;

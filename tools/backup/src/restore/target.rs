@@ -255,7 +255,8 @@ impl Target {
                 claimed => claimed,
             })
         })?;
-        (self.slots, self.run) = (slots, run);
+        self.slots = slots;
+        self.run = run;
         self.reconnect()
     }
 

@@ -180,7 +180,8 @@ impl TeeReader<'_> {
                 has_checkpoint |= key.is_checkpoint();
                 if key.raw.range.end >= next_offset {
                     transfers.bar.inc(keys - shown_keys);
-                    (shown_keys, next_offset) = (keys, key.raw.range.end + BYTES_PER_UPDATE);
+                    shown_keys = keys;
+                    next_offset = key.raw.range.end + BYTES_PER_UPDATE;
                 }
             }
             Ok(())

@@ -25,7 +25,7 @@ use owners::SlotOwnership;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use records::CHECKPOINT_KEY;
-use source::{SyncSource, SourceSelector};
+use source::{SourceSelector, SyncSource};
 use std::path::Path;
 use survey::clock::Stopwatch;
 use survey::table::{self, Align, Table};

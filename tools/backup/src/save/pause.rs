@@ -27,7 +27,9 @@ impl Pause {
             match master.request(&["REPLCONF", "backup-pause", &limit_ms.to_string()]) {
                 Err(_) if deadline.is_over() => Err(deadline.missed_by(master.address())),
                 reply => match reply?.items() {
-                    [id, Value::Integer(offset)] => Ok(ReplicationPosition { id: id.text(), offset: *offset as u64 }),
+                    [id, Value::Integer(offset)] => {
+                        Ok(ReplicationPosition { id: id.text(), offset: *offset as u64 })
+                    }
                     _ => Err(Error::not_ready(master.address(), "did not pause writes")),
                 },
             }

@@ -13,7 +13,7 @@ use client::RestoreState;
 use common::parallel::in_parallel;
 use common::{print_error, print_line, progress};
 use operations::restarted;
-use records::{RdbExporter, RateLimiter, dialect_of};
+use records::{RateLimiter, RdbExporter, dialect_of};
 use ring::digest::{Context, SHA256};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
@@ -166,7 +166,11 @@ fn save(
     }
 }
 
-fn add_databases(node: &mut Node, export: &mut RdbExporter<'_>, progress: ProgressFn<'_>) -> Result<(), Error> {
+fn add_databases(
+    node: &mut Node,
+    export: &mut RdbExporter<'_>,
+    progress: ProgressFn<'_>,
+) -> Result<(), Error> {
     while let Some(db) = node.next_database(None)? {
         export.add_database(&mut node.reader, db, &node.slots, progress)?;
     }

@@ -229,7 +229,11 @@ impl SyncSource {
     }
 
     /// Waits until the node has replicated its master's writes up to `position`.
-    pub(super) fn catch_up(&mut self, position: ReplicationPosition, deadline: Deadline) -> Result<(), Error> {
+    pub(super) fn catch_up(
+        &mut self,
+        position: ReplicationPosition,
+        deadline: Deadline,
+    ) -> Result<(), Error> {
         self.needed = position;
         self.client.set_timeout(Some(Duration::from_millis(deadline.limit_ms)))?;
         while self.is_replica {

@@ -1,6 +1,6 @@
 //! The `help` command, and a way to test argument hints without a terminal.
 
-use super::{EmbedderConfig, Command, Docs, syntax};
+use super::{Command, Docs, EmbedderConfig, syntax};
 use crate::error::{Error, Result};
 use crate::output::Console;
 use crate::words::{self, is_any};

@@ -36,7 +36,8 @@ pub(crate) fn run(connection: &mut Connection, console: &mut Console, keys: u64)
             }
         }
         let gets = hits + misses;
-        let (hit_rate, miss_rate) = (ratio(100 * hits, gets), ratio(100 * misses, gets));
+        let hit_rate = ratio(100 * hits, gets);
+        let miss_rate = ratio(100 * misses, gets);
         console.println(format!(
             "{gets} Gets/sec | Hits: {hits} ({hit_rate:.2}%) | Misses: {misses} ({miss_rate:.2}%)"
         ))?;

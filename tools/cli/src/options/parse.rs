@@ -363,7 +363,8 @@ impl Parser {
         let server = &mut self.options.server;
         let access = self.access;
         (server.address, server.has_tls, server.tls) = (access.address(), access.uses_tls(), access.tls);
-        (server.user, server.password) = (access.user, access.password);
+        server.user = access.user;
+        server.password = access.password;
         server.database = access.database.unwrap_or(0);
         if variable("CLUSTER_YES").is_some_and(|value| value == "1") {
             self.options.cluster_options.push(("--cluster-yes".to_owned(), Vec::new()));

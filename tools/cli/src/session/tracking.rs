@@ -23,7 +23,9 @@ pub(super) fn observe(link: &mut Link, console: &mut Console, command: &[Vec<u8>
         (b"select", [database]) => set_database(link, leading_number(database).unwrap_or(0)),
         (b"reset", []) => {
             link.state = State::default();
-            (link.typed_login, link.wanted_database, link.wanted_protocol) = (None, 0, Protocol::Resp2);
+            link.typed_login = None;
+            link.wanted_database = 0;
+            link.wanted_protocol = Protocol::Resp2;
         }
         _ if link.state.transaction.is_some() => {}
         (b"auth", _) => {

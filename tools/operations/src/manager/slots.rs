@@ -6,8 +6,8 @@ use super::session::{Failure, Outcome, Session, at, print_member};
 use crate::cluster::Cluster;
 use crate::event::Event;
 use crate::job::{self, SlotAssignment};
-use crate::slot_mover::SlotMover;
 use crate::plan::transfers;
+use crate::slot_mover::SlotMover;
 use crate::steady;
 use client::{Address, printable};
 use common::approval::Approval;
@@ -178,7 +178,8 @@ pub(super) fn rebalance(session: &Session) -> Outcome {
         print_line!("{} balance is {surplus} slots", at(cluster, masters[master]));
     }
     let step = |transfer: &transfers::Transfer| {
-        let (source, target) = (at(cluster, masters[transfer.source]), at(cluster, masters[transfer.target]));
+        let source = at(cluster, masters[transfer.source]);
+        let target = at(cluster, masters[transfer.target]);
         (
             format!("Moving {} slots from {source} to {target}", transfer.slots.len()),
             SlotAssignment::of(cluster, &masters, transfer),

@@ -62,7 +62,8 @@ impl MasterLinkState {
         if info.is_linked() {
             return MasterLinkState::Silent { for_s: info.number("master_last_io_seconds_ago").unwrap_or(0) };
         }
-        info.number("master_link_down_since_seconds").map_or(MasterLinkState::NeverUp, |for_s| MasterLinkState::Down { for_s })
+        info.number("master_link_down_since_seconds")
+            .map_or(MasterLinkState::NeverUp, |for_s| MasterLinkState::Down { for_s })
     }
 
     fn age_s(self) -> u64 {

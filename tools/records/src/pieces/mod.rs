@@ -175,7 +175,8 @@ impl PieceReader<'_> {
 
     fn payload(&self, object: &Object, compress: bool) -> Vec<u8> {
         let value = ValueRef::of(object);
-        let dialect = dialect_of(&self.monitor.info).or_newer(FeatureSummary::of(&value), ServerFamily::Redis);
+        let dialect =
+            dialect_of(&self.monitor.info).or_newer(FeatureSummary::of(&value), ServerFamily::Redis);
         dump_as(value, dialect, compress)
     }
 

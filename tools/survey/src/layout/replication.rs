@@ -81,7 +81,8 @@ impl ReplicationDiscovery {
                 && address != seed
                 && !targets.contains_key(address)
             {
-                (member.target, member.report) = (None, known.report);
+                member.target = None;
+                member.report = known.report;
                 member.fault = known.report.is_none().then(|| "its master does not list it".to_owned());
             }
             members.insert(at, member);
@@ -104,7 +105,8 @@ impl ReplicationDiscovery {
             let address = self.resolve(address);
             let own = targets.get(&address).and_then(|target| Some(&target.current()?.info));
             let Some(known) = self.note(address, now_ms) else { continue };
-            (known.named_by, known.report) = (Some(master.clone()), Some(report));
+            known.named_by = Some(master.clone());
+            known.report = Some(report);
             if let Some(own) = own.filter(|own| follows(own, info)) {
                 known.master = Info::master(own).map(|configured| (configured, master.clone()));
             }
@@ -201,7 +203,8 @@ mod tests {
 
     #[test]
     fn a_distrusted_replica_is_shown_and_not_asked() {
-        let mut replication = ReplicationDiscovery { distrusts_replicas: true, ..ReplicationDiscovery::default() };
+        let mut replication =
+            ReplicationDiscovery { distrusts_replicas: true, ..ReplicationDiscovery::default() };
         let replica = &members(&mut replication, &[MASTER], 0)[1];
         assert_eq!((&replica.target, replica.report.and_then(|report| report.lag_bytes)), (&None, Some(4)));
         let replica = &members(&mut replication, &["role:master"], 1)[1];

@@ -1,7 +1,7 @@
 //! Finds problems with synchronous replication, in any kind of deployment. A master's *in-sync set* consists of the
 //! replicas that must acknowledge each write.
 
-use crate::in_sync::{SyncReplicationInfo, InSyncStatus, ReplicationMode};
+use crate::in_sync::{InSyncStatus, ReplicationMode, SyncReplicationInfo};
 use crate::layout::sentinel::SentinelGroup;
 use crate::layout::{Layout, Member, by_text, listed};
 use crate::overview::{Problem, Role, Severity, Shard, Verdict};
@@ -38,7 +38,12 @@ struct NodeInfo<'a> {
 impl<'a> NodeInfo<'a> {
     /// Returns `None` if INFO was refused.
     fn of(id: &'a str, address: Address, info: &'a Info) -> Option<NodeInfo<'a>> {
-        info.number("used_memory").map(|_| NodeInfo { id, address, info, in_sync: SyncReplicationInfo::of(info) })
+        info.number("used_memory").map(|_| NodeInfo {
+            id,
+            address,
+            info,
+            in_sync: SyncReplicationInfo::of(info),
+        })
     }
 
     fn is_linked(&self) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! Some causes are visible in INFO before any client gets an error. The rest are detected from recent error replies.
 
-use crate::in_sync::{SyncReplicationInfo, InSyncStatus};
+use crate::in_sync::{InSyncStatus, SyncReplicationInfo};
 use crate::layout::sentinel::SentinelGroup;
 use crate::layout::{by_text, listed};
 use crate::overview::{Problem, Severity};
@@ -235,7 +235,8 @@ impl Sample {
     }
 
     fn clients(&self) -> Option<FindingWithRate> {
-        let (connected, limit) = (self.info.number("connected_clients")?, self.info.number("maxclients")?);
+        let connected = self.info.number("connected_clients")?;
+        let limit = self.info.number("maxclients")?;
         let is_nearly_full = connected as f64 >= NEARLY_FULL * limit as f64;
         if self.recent.rejected_clients > 0 {
             let cause = if is_nearly_full {

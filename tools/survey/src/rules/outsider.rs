@@ -10,7 +10,8 @@ pub(crate) fn problem(survey: &Survey) -> Option<Problem> {
     let view = survey.view();
     let myself = view.myself()?;
     let address = &myself.address;
-    let wait = survey.info(myself).and_then(|info| RestartWaitReason::parse(info.text(RestartWaitReason::FIELD)));
+    let wait =
+        survey.info(myself).and_then(|info| RestartWaitReason::parse(info.text(RestartWaitReason::FIELD)));
     let others = view.members().filter(|node| node.id != myself.id);
     let views = Vec::from_iter(others.filter_map(|node| Some((node, view_of_member(survey, node)?))));
     let text = if wait == Some(RestartWaitReason::DuplicateId) {

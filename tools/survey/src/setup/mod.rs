@@ -155,7 +155,8 @@ impl NodeSetup {
             Some(1..) => ask(&["FUNCTION", "LIST", "WITHCODE"])?.as_ref().map(client::libraries),
             _ => Some(SettingsByName::new()),
         };
-        let digests = |all: SettingsByName| all.into_iter().map(|(name, code)| (name, digest(&code))).collect();
+        let digests =
+            |all: SettingsByName| all.into_iter().map(|(name, code)| (name, digest(&code))).collect();
         self.topics.extend(libraries.map(|all| (SetupCategory::Library, digests(all))));
 
         let has_stock_module = !info.is_balas() && !info.text("module").is_empty();

@@ -31,7 +31,8 @@ impl StringSample {
         if key.type_name != "string" || !may_gain || key.name.len() > MAX_NAME_BYTES {
             return;
         }
-        let (database, bytes) = (key.database, key.bytes as usize);
+        let database = key.database;
+        let bytes = key.bytes as usize;
         let string =
             StringMetadata { key_len: key.name.len(), expires: key.has_expiry, bytes, weight: key.weight };
         let drawn = || SampledKeyRef { name: key.name.into(), database, source: key.source.into(), bytes };

@@ -171,7 +171,8 @@ fn metric_cells(
     trend: Cell,
     [mode, status, waits, unacknowledged]: [Cell; 4],
 ) -> [Cell; 18] {
-    let (input, output) = (metrics.net_in_bytes_per_s, metrics.net_out_bytes_per_s);
+    let input = metrics.net_in_bytes_per_s;
+    let output = metrics.net_out_bytes_per_s;
     [
         Cell::whole(metrics.memory_bytes, format::bytes),
         Cell::metric(metrics.memory_share(), format::percent),

@@ -47,7 +47,8 @@ impl Codec for BloomValue {
 
     fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<Value>, RdbError> {
         let input = &mut *decoder.input;
-        let (count, layer_count) = (input.module_unsigned()?, input.module_unsigned()?);
+        let count = input.module_unsigned()?;
+        let layer_count = input.module_unsigned()?;
         let growth = GrowthPolicy::from_options(input.module_unsigned()?, input.module_unsigned()?);
         let growth =
             growth.ok_or_else(|| input.corrupt("Invalid options of a Bloom filter, or of RedisBloom 1"))?;
@@ -82,7 +83,8 @@ fn layer(input: &mut ChecksumReader<impl Read>) -> Result<Layer, RdbError> {
         bits_per_item: input.module_double()?,
         bits: input.module_unsigned()?,
     };
-    let (power_of_two, mut bitmap) = (input.module_unsigned()?, BitmapBuilder::default());
+    let power_of_two = input.module_unsigned()?;
+    let mut bitmap = BitmapBuilder::default();
     input.module_string_in_pieces(|piece| bitmap.append(piece))?;
     let layer = Layer::from_parts(shape, input.module_unsigned()?, bitmap.finish());
     layer.filter(|_| power_of_two == 0).ok_or_else(|| input.corrupt(INVALID))

@@ -28,8 +28,12 @@ impl Templates {
 }
 
 /// Collects field names, and fails if they are out of order. Redis sorts them by length, then by bytes.
-fn sorted(names: impl Iterator<Item = Result<Vec<u8>, RdbError>>, offset: u64) -> Result<FieldNames, RdbError> {
-    let (mut all, damaged) = (FieldNames::new(), RdbError::Corrupt { offset, what: DAMAGED });
+fn sorted(
+    names: impl Iterator<Item = Result<Vec<u8>, RdbError>>,
+    offset: u64,
+) -> Result<FieldNames, RdbError> {
+    let mut all = FieldNames::new();
+    let damaged = RdbError::Corrupt { offset, what: DAMAGED };
     for name in names {
         let name = name?;
         if all.last().is_some_and(|last| (last.len(), last) >= (name.len(), &name)) {

@@ -56,7 +56,8 @@ fn put_nodes<I: Iterator<Item: Borrow<Node>>>(
     out: &mut StreamingBuffer<'_, '_>,
     nodes: impl Fn() -> I,
 ) {
-    let (mut count, mut has_ambiguous) = (0, false);
+    let mut count = 0;
+    let mut has_ambiguous = false;
     for node in nodes() {
         let parts = split_at_ambiguous(node.borrow());
         has_ambiguous |= parts.is_some();

@@ -124,7 +124,8 @@ fn set_of_listpack(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetVal
 
 /// Decodes a set with expiring members, in the format written by [`timed::encode`].
 fn timed_members(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue>, RdbError> {
-    let (base, mut set) = (u64::from_le_bytes(decoder.input.array()?).checked_sub(1), SetValue::new());
+    let base = u64::from_le_bytes(decoder.input.array()?).checked_sub(1);
+    let mut set = SetValue::new();
     for _ in 0..decoder.input.len()? {
         let (distance, member) = (decoder.input.len()?, decoder.input.string()?);
         let at_ms = if distance == 0 { Some(0) } else { base.and_then(|base| base.checked_add(distance)) };
@@ -136,7 +137,8 @@ fn timed_members(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue
 /// Decodes the earliest expiry, followed by a listpack of (member, expiry) pairs.
 fn timed_listpack(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue>, RdbError> {
     decoder.input.milliseconds()?;
-    let (pack, mut set) = (decoder.listpack(SET_LISTPACK)?, SetValue::new());
+    let pack = decoder.listpack(SET_LISTPACK)?;
+    let mut set = SetValue::new();
     let mut elements = pack.iter();
     while let Some(member) = elements.next() {
         let at_ms = elements.next().and_then(|time| time.as_i64()?.try_into().ok());

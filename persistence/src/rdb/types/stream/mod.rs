@@ -81,7 +81,11 @@ impl Codec for StreamValue {
         is_incomplete.then(|| state::supplement(encoder, self))
     }
 
-    fn read_supplement(&mut self, input: &mut ChecksumReader<impl Read>, limits: &Limits) -> Result<(), RdbError> {
+    fn read_supplement(
+        &mut self,
+        input: &mut ChecksumReader<impl Read>,
+        limits: &Limits,
+    ) -> Result<(), RdbError> {
         state::read_supplement(input, self, limits)
     }
 
@@ -234,7 +238,8 @@ fn stream_group(
     };
     let mut loader = GroupLoader::new(last_id, entries_read);
     for _ in 0..decoder.input.len()? {
-        let (id, time_ms) = (raw_stream_id(decoder.input)?, decoder.input.milliseconds()?);
+        let id = raw_stream_id(decoder.input)?;
+        let time_ms = decoder.input.milliseconds()?;
         let count = decoder.input.len()?;
         loader.pending(id, time_ms, count).map_err(|what| group_corrupt(decoder, what))?;
     }
@@ -254,7 +259,8 @@ fn stream_consumer(
     kind: u8,
     loader: &mut GroupLoader,
 ) -> Result<(), RdbError> {
-    let (name, seen_time_ms) = (decoder.input.string()?, decoder.input.milliseconds()?);
+    let name = decoder.input.string()?;
+    let seen_time_ms = decoder.input.milliseconds()?;
     // Older formats do not store the consumer's active time, so use the seen time as the best estimate.
     let active_time_ms =
         if kind >= kind::STREAM_LISTPACKS_3 { decoder.input.milliseconds()? } else { seen_time_ms };

@@ -76,13 +76,15 @@ impl<'s> StreamRebuilder<'s> {
     /// Appends the commands for the metadata and the groups.
     pub(crate) fn finish(mut self, out: &mut StreamingBuffer<'_, '_>) {
         self.placeholders_up_to(out, StreamId::MAX);
-        let (key, marks) = (self.key, self.stream.marks());
+        let key = self.key;
+        let marks = self.stream.marks();
         if self.len == 0 && self.placeholders.is_empty() {
             // XADD with MAXLEN 0 creates an empty stream.
             command(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
         }
-        let (last, added, deleted) =
-            (marks.last_id.to_string(), marks.entries_added.to_string(), marks.max_deleted_id.to_string());
+        let last = marks.last_id.to_string();
+        let added = marks.entries_added.to_string();
+        let deleted = marks.max_deleted_id.to_string();
         let [last, added, deleted] = [&last, &added, &deleted].map(|text| text.as_bytes());
         command(out, &[b"XSETID", key, last, b"ENTRIESADDED", added, b"MAXDELETEDID", deleted]);
         stream_groups(out, key, self.stream);
@@ -109,7 +111,9 @@ fn stream_groups(out: &mut StreamingBuffer<'_, '_>, key: &[u8], stream: &StreamV
                     pending.delivery_time_ms.to_string(),
                     pending.delivery_count.to_string(),
                 ];
-                let (id, time, count) = (id.as_bytes(), time.as_bytes(), count.as_bytes());
+                let id = id.as_bytes();
+                let time = time.as_bytes();
+                let count = count.as_bytes();
                 let head: [&[u8]; 6] = [b"XCLAIM", key, name, consumer.name(), b"0", id];
                 let tail: [&[u8]; 6] = [b"TIME", time, b"RETRYCOUNT", count, b"JUSTID", b"FORCE"];
                 command(out, &[head, tail].concat());

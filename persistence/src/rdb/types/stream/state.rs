@@ -15,7 +15,7 @@ use crate::rdb::encode::put_len;
 use crate::rdb::input::ChecksumReader;
 use crate::rdb::types::prelude::*;
 use keyspace::types::Limits;
-use keyspace::types::stream::{Group, IdmpState, IdmpCounters, IdmpLimits, IdmpKey, StreamValue};
+use keyspace::types::stream::{Group, IdmpCounters, IdmpKey, IdmpLimits, IdmpState, StreamValue};
 
 // ---- Encoding --------------------------------------------------------------------------------------------
 
@@ -93,9 +93,10 @@ fn read_producer(input: &mut ChecksumReader<impl Read>, stream: &mut StreamValue
         return Err(input.corrupt("Stream IDMP producer has too many entries"));
     }
     for _ in 0..count {
-        let (idempotent_id, entry) = (input.string()?, stream_id(input)?);
-        let (message, records) =
-            (IdmpKey { producer: &producer, idempotent_id: &idempotent_id }, stream.idempotency_mut());
+        let idempotent_id = input.string()?;
+        let entry = stream_id(input)?;
+        let message = IdmpKey { producer: &producer, idempotent_id: &idempotent_id };
+        let records = stream.idempotency_mut();
         if producer.is_empty() || idempotent_id.is_empty() || records.find(message).is_some() {
             return Err(input.corrupt("Invalid or duplicated stream IDMP entry"));
         }

@@ -3,7 +3,7 @@
 //! server can still use the stream without that state.
 
 use crate::aof::wrapped::{CommandWrapper, IDS_MAX};
-use keyspace::types::stream::{IdmpLimits, IdmpKey, StreamId, StreamValue};
+use keyspace::types::stream::{IdmpKey, IdmpLimits, StreamId, StreamValue};
 
 impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
     /// Emits the commands that restore a stream's IDMP (idempotency) records and the pending entries released by XNACK.
@@ -31,8 +31,9 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
     }
 
     pub fn set_limits(&mut self, limits: IdmpLimits) {
-        let (key, duration, size) =
-            (self.key, limits.duration_seconds.to_string(), limits.max_size.to_string());
+        let key = self.key;
+        let duration = limits.duration_seconds.to_string();
+        let size = limits.max_size.to_string();
         self.attempt(&[
             b"XCFGSET",
             key,
@@ -46,7 +47,8 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
     /// Emits XIDMPRECORD, which records that an idempotent message was added as `entry`, so that a retry is recognized
     /// as a duplicate.
     pub fn record(&mut self, message: IdmpKey<'_>, entry: StreamId) {
-        let (key, text) = (self.key, &mut [0; StreamId::TEXT_LEN]);
+        let key = self.key;
+        let text = &mut [0; StreamId::TEXT_LEN];
         self.attempt(&[b"XIDMPRECORD", key, message.producer, message.idempotent_id, entry.text(text)]);
     }
 
@@ -60,7 +62,8 @@ impl<F: FnMut(&[&[u8]])> CommandWrapper<'_, F> {
     /// XNACK instead claims them for a consumer with an empty name and delivery time 0. That fallback works only for
     /// entries that are still in the stream.
     pub fn release(&mut self, group: &[u8], ids: &[StreamId], delivery_count: u64, with_fallback: bool) {
-        let (key, count) = (self.key, delivery_count.to_string());
+        let key = self.key;
+        let count = delivery_count.to_string();
         let options: [&[u8]; 3] = [b"RETRYCOUNT", count.as_bytes(), b"FORCE"];
         for ids in ids.chunks(IDS_MAX) {
             StreamId::with_texts(ids, |ids| {

@@ -36,7 +36,8 @@ fn low_bits(portable: &[u8]) -> Option<RoaringBitmap> {
 
 /// Expands the bitmap into a string of `len` bytes. Returns `None` if a set bit is out of range.
 fn to_string(bits: &RoaringBitmap, len: usize) -> Option<Vec<u8>> {
-    let (mut string, mut runs) = (vec![0; len], bits.iter());
+    let mut string = vec![0; len];
+    let mut runs = bits.iter();
     while let Some(run) = runs.next_range() {
         let (first, last) = (*run.start() as usize, *run.end() as usize);
         let (from_first, up_to_last) = (u8::MAX >> (first % 8), u8::MAX << (7 - last % 8));

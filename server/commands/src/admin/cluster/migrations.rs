@@ -6,7 +6,7 @@ use super::machine::{refused, require_cluster, settled_for_change, step};
 use crate::common::prelude::*;
 use crate::exec::import::Importer;
 use cluster_bus::{CommandError, ID_LEN, MigrationId, NodeId, SlotSet};
-use migration::{Job, Migrations, MigrationDirection, State};
+use migration::{Job, MigrationDirection, Migrations, State};
 use protocol::Slot;
 use protocol::number::parse_i64;
 use session::{ConnRequest, WaitCondition};

@@ -103,7 +103,11 @@ impl OrderByOptions {
                 return Err(ReplyError::fixed("ERR Multiple filters of the same type are disallowed."));
             }
         }
-        Ok(OrderByOptions { metric, limit: limit.unwrap_or(SLOT_COUNT), is_descending: is_descending.unwrap_or(true) })
+        Ok(OrderByOptions {
+            metric,
+            limit: limit.unwrap_or(SLOT_COUNT),
+            is_descending: is_descending.unwrap_or(true),
+        })
     }
 
     /// Sorts `slots` by the metric, and returns the first `limit` slots with their values. Ties are ordered by

@@ -3,7 +3,7 @@
 use crate::admin::acl::apply_to_sessions;
 use crate::exec::Cx;
 use cluster::Cluster;
-use config::{ApplyAction, Config, Settings, ParamValues, strerror};
+use config::{ApplyAction, Config, ParamValues, Settings, strerror};
 use disk::Aof;
 use os::{Listeners, identity, limits, log, oom, title};
 use std::collections::BTreeSet;

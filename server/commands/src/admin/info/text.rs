@@ -1,6 +1,6 @@
 //! Formats metrics as INFO text.
 
-use crate::metrics::declare::{MetricGroup, InfoExposure, Metric, Value, MetricVisitor};
+use crate::metrics::declare::{InfoExposure, Metric, MetricGroup, MetricVisitor, Value};
 use os::one_line;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};

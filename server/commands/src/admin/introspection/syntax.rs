@@ -214,7 +214,10 @@ mod tests {
         let line = "==equal:token [GET=by/x#1+...@6.2.0] at{a:key [B!1.0]}...";
         let read = Parser { rest: line }.all(' ');
         let [equal, by, at] = &read[..] else { panic!("{read:?}") };
-        assert_eq!((equal.token, equal.name, &equal.kind), (Some("="), "equal", &ArgumentKind::Plain("pure-token")));
+        assert_eq!(
+            (equal.token, equal.name, &equal.kind),
+            (Some("="), "equal", &ArgumentKind::Plain("pure-token"))
+        );
         assert_eq!((by.token, by.name, by.display, by.key_spec), (Some("GET"), "by", Some("x"), Some(1)));
         assert!(by.is_optional && by.is_multiple && by.repeats_token && by.since == Some("6.2.0"));
         let ArgumentKind::Block(inner) = &at.kind else { panic!("{at:?}") };

@@ -5,8 +5,8 @@
 //! not propagated.
 
 use super::{NOT_FOUND, WRITES};
-use crate::common::prelude::*;
 use crate::common::memory_check::MemoryCheck;
+use crate::common::prelude::*;
 use config::Settings;
 use keyspace::object::TypedValue;
 use keyspace::types::bloom::{BloomValue, CAPACITY_MAX, EXPANSION_MAX, FilterFull, GrowthPolicy};

@@ -1,10 +1,10 @@
 //! BF.SCANDUMP and BF.LOADCHUNK, which copy a Bloom filter in pieces.
 
 use super::{NOT_FOUND, READS};
-use crate::common::prelude::*;
 use crate::common::memory_check::MemoryCheck;
+use crate::common::prelude::*;
 use keyspace::object::TypedValue;
-use keyspace::types::bloom::{LoadChunkError, BloomValue, HEADER_CURSOR, BloomHeader};
+use keyspace::types::bloom::{BloomHeader, BloomValue, HEADER_CURSOR, LoadChunkError};
 
 const CHUNK_BYTES_MAX: usize = 16 << 20;
 const BAD_DATA: ReplyError = ReplyError::fixed("ERR received bad data");

@@ -43,7 +43,9 @@ fn hmset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn hsetnx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, field, value) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let field = args.bytes()?;
+    let value = args.bytes()?;
     let mut hash = cx.keys.get_or_create_timed::<HashValue>(key, [field])?;
     let is_new = !hash.contains(field) && hash.set(field, value, &cx.settings.limits);
     drop(hash);
@@ -147,7 +149,9 @@ fn hdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn hincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, field, delta) = (args.key()?, args.bytes()?, args.i64()?);
+    let key = args.key()?;
+    let field = args.bytes()?;
+    let delta = args.i64()?;
     // Only an existing field can cause an error, so a new hash never stays empty.
     let mut hash = cx.keys.get_or_create_timed::<HashValue>(key, [field])?;
     let old = match hash.get(field).map(|value| value.as_i64()) {

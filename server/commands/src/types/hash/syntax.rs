@@ -12,8 +12,8 @@
 
 use crate::common::expiry::{Expiry, ExpiryConditions, ExpiryOption, ExpiryUnit};
 use crate::common::prelude::*;
-use crate::types::string::options::existence;
 use crate::types::field_expiry::ExpireArgs;
+use crate::types::string::options::existence;
 use protocol::Argv;
 use protocol::number::parse_i64;
 

@@ -1,8 +1,8 @@
 //! The [`Budget`] that limits a JSON command's work across all its keys and paths.
 
 use super::error;
-use crate::common::prelude::*;
 use crate::common::memory_check::MemoryCheck;
+use crate::common::prelude::*;
 use foldhash::HashSet;
 use json::{Budget, CopyMode, Value};
 

@@ -141,7 +141,9 @@ fn objkeys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, path, wanted) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let path = args.bytes()?;
+    let wanted = args.bytes()?;
     let start = args.next_opt().map_or(Ok(0), integer)?;
     let end = args.next_opt().map_or(Ok(0), integer)?;
     if !args.is_empty() {

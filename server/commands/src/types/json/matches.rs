@@ -1,8 +1,8 @@
 //! Applies a change atomically to all matches of a path.
 
 use super::{NO_KEY, NO_PATH, budget, document_mut, error, parse_path};
-use crate::common::prelude::*;
 use crate::common::memory_check::MemoryCheck;
+use crate::common::prelude::*;
 use json::{CopyMode, Location, Value, View};
 use protocol::Reply;
 

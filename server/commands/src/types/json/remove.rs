@@ -27,7 +27,8 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let root = document.root_mut();
         let path = parse_path(path)?;
         if path.is_root() {
-            (removed, is_gone) = (1, true);
+            removed = 1;
+            is_gone = true;
         } else {
             let mut locations = path.locate(root, budget.with(root)).map_err(error)?;
             Location::keep_outermost(&mut locations);

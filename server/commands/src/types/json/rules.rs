@@ -62,7 +62,12 @@ pub(super) fn writer(cx: &Cx<'_>, name: &[u8]) -> JsonWriteOrigin {
 
 /// Runs a write command with the applicable semantics. `in_redis` is the handler for Redis' semantics, and `parse`
 /// parses the arguments for Valkey's.
-pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, parse: ParseFn) -> HandlerResult {
+pub(super) fn write(
+    cx: &mut Cx<'_>,
+    args: &mut Args<'_>,
+    in_redis: Handler,
+    parse: ParseFn,
+) -> HandlerResult {
     let argv = args.argv();
     let is_logged_write = cx.session.must_obey();
     let given = mark_of(cx, argv.name());

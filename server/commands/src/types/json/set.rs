@@ -2,8 +2,8 @@
 
 use super::valkey::syntax;
 use super::{WRITES, WRONG_TYPE, budget, document_mut, error, parse_path, rules};
-use crate::common::prelude::*;
 use crate::common::memory_check::MemoryCheck;
+use crate::common::prelude::*;
 use json::{FloatType, SetMode, Target, Value, View};
 use keyspace::object::{SharedObject, TypedValue};
 use keyspace::types::json::JsonValue;
@@ -51,7 +51,9 @@ fn float_type(args: &mut Args<'_>) -> Result<FloatType, ReplyError> {
 }
 
 fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, path, text) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let path = args.bytes()?;
+    let text = args.bytes()?;
     let mut mode = SetMode::Always;
     let mut floats = None;
     while !args.is_empty() {
@@ -72,7 +74,9 @@ fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn merge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, path, text) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let path = args.bytes()?;
+    let text = args.bytes()?;
     while args.flag("FORMAT") {
         skip_format(args, "json.merge")?;
     }

@@ -1,7 +1,7 @@
 //! Writes JSON values to a reply in each of the supported formats.
 
 use crate::common::score;
-use json::{Format, Number, BoundedOutput, SelectedValues, View};
+use json::{BoundedOutput, Format, Number, SelectedValues, View};
 use protocol::{Reply, ReplyError};
 
 /// The argument of FORMAT.

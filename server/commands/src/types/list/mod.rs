@@ -235,7 +235,9 @@ fn lset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn lrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, start, stop) = (args.key()?, args.i64()?, args.i64()?);
+    let key = args.key()?;
+    let start = args.i64()?;
+    let stop = args.i64()?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(list) = keys.typed::<ListValue>(key)? else {
         reply.array(0);
@@ -248,7 +250,9 @@ fn lrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn ltrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, start, stop) = (args.key()?, args.i64()?, args.i64()?);
+    let key = args.key()?;
+    let start = args.i64()?;
+    let stop = args.i64()?;
     let list = cx.keys.typed_mut::<ListValue>(key)?;
     if let Some(removed) = list.map(|mut list| list.trim(start, stop, &cx.settings.limits)) {
         // As in Redis, the key counts as modified for WATCH and client-side caching even if LTRIM removed nothing.
@@ -264,7 +268,9 @@ fn ltrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn lrem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, count, value) = (args.key()?, args.i64()?, args.bytes()?);
+    let key = args.key()?;
+    let count = args.i64()?;
+    let value = args.bytes()?;
     let list = cx.keys.typed_mut::<ListValue>(key)?;
     let removed = list.map_or(0, |mut list| list.remove(count, value, &cx.settings.limits));
     cx.keys.changed_by(removed, key, EventClasses::LIST, "lrem");

@@ -2,8 +2,8 @@
 
 use crate::common::prelude::*;
 use crate::common::{NUMKEYS, at_least, element, store_result};
-use crate::types::source::{SetOperand, subtract};
 use crate::types::field_expiry::log_all_times;
+use crate::types::source::{SetOperand, subtract};
 use keyspace::Ref;
 use keyspace::listpack::Element;
 use keyspace::types::set::{LiveMembers, SetBuilder, SetValue};

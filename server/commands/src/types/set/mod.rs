@@ -59,7 +59,9 @@ fn remove(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>) -> Result<usize, Reply
 
 /// SMOVE. The member keeps its expiry, unless the destination already contains that member.
 fn smove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (from, to, member) = (args.key()?, args.key()?, args.bytes()?);
+    let from = args.key()?;
+    let to = args.key()?;
+    let member = args.bytes()?;
     cx.keys.expire_fields(from, [member]);
     let Some(found) = cx.keys.find_typed::<SetValue>(from)?.map(|set| set.expiry_of(member)) else {
         cx.reply.integer(0);

@@ -4,7 +4,9 @@ use super::idempotency::{IdmpOption, report_change, take_idmp_option};
 use super::log;
 use super::*;
 use keyspace::types::Limits;
-use keyspace::types::stream::{AppendError, IdmpKey, NewId, TrimOptions, TrimResult, TrimStrategy, content_id};
+use keyspace::types::stream::{
+    AppendError, IdmpKey, NewId, TrimOptions, TrimResult, TrimStrategy, content_id,
+};
 
 /// The options of XADD and XTRIM.
 #[derive(Default)]
@@ -86,9 +88,13 @@ impl<'a> Options<'a> {
             return refuse("ERR syntax error, LIMIT cannot be used without the special ~ option");
         }
         let limit = if obeyed { Some(0) } else { self.limit.map(|limit| limit as u64) };
-        Ok(self
-            .to
-            .map(|to| if self.approximate { TrimOptions::approximate(to, limit, limits) } else { TrimOptions::exact(to) }))
+        Ok(self.to.map(|to| {
+            if self.approximate {
+                TrimOptions::approximate(to, limit, limits)
+            } else {
+                TrimOptions::exact(to)
+            }
+        }))
     }
 
     /// Returns the exact threshold that has the same effect as the approximate one.

@@ -2,7 +2,7 @@
 
 use super::group::touch_consumer;
 use super::log;
-use super::log::{PendingEntryState, GroupPosition};
+use super::log::{GroupPosition, PendingEntryState};
 use super::*;
 use keyspace::types::stream::{AutoClaimOptions, ClaimOptions, ClaimOutcome, DeletedEntry};
 
@@ -64,7 +64,8 @@ impl<'a> ClaimTarget<'a> {
 
     /// Replies with a claimed entry, or with its ID for JUSTID.
     fn reply(&self, cx: &mut Cx<'_>, id: StreamId, just_id: bool) {
-        let (keys, reply) = (&cx.keys, &mut cx.reply);
+        let keys = &cx.keys;
+        let reply = &mut cx.reply;
         match keys.held_stream(self.key).filter(|_| !just_id).and_then(|stream| stream.get(id)) {
             Some(entry) => reply_entry(reply, &entry),
             None => reply_id(reply, id),

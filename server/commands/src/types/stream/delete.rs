@@ -57,7 +57,9 @@ impl EntryDeleter {
     /// entry, and is empty for XDELEX.
     fn delete(&mut self, stream: &mut StreamValue, id: StreamId, group: &[u8]) -> DeleteOutcome {
         match self.references {
-            ReferencePolicy::Respect if stream.is_referred_to(id, group) => return DeleteOutcome::StillReferenced,
+            ReferencePolicy::Respect if stream.is_referred_to(id, group) => {
+                return DeleteOutcome::StillReferenced;
+            }
             ReferencePolicy::Delete => self.unreferenced.push(id),
             _ => {}
         }

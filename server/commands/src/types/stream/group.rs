@@ -82,7 +82,9 @@ fn limit_entries_read(cx: &mut Cx<'_>, args: &Args<'_>, key: &[u8], name: &[u8])
 fn xgroup_create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     /// The number of arguments if each option is given once.
     const ARGS_MAX: usize = 8;
-    let (key, name, from) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let from = args.bytes()?;
     let options = Options::parse(args, true)?;
     let stream = cx.keys.stream_mut(key)?;
     if stream.is_none() && !options.mkstream {
@@ -111,7 +113,9 @@ fn xgroup_create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn xgroup_setid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, name, from) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let from = args.bytes()?;
     let options = Options::parse(args, false)?;
     group_mut(cx, key, name)?;
     if !matches!(args.argv().len(), 5 | 7) {
@@ -138,7 +142,9 @@ fn xgroup_destroy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn xgroup_createconsumer(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, name, consumer) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let consumer = args.bytes()?;
     let now_ms = cx.now_ms;
     let created = group_mut(cx, key, name)?.create_consumer(consumer, now_ms);
     report_change(cx, key, created, "xgroup-createconsumer");
@@ -147,7 +153,9 @@ fn xgroup_createconsumer(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult 
 }
 
 fn xgroup_delconsumer(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, name, consumer) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let consumer = args.bytes()?;
     let group = group_mut(cx, key, name)?;
     let pending = group.remove_consumer(consumer);
     if pending.is_some() {

@@ -5,7 +5,7 @@
 
 use super::log;
 use super::*;
-use keyspace::types::stream::{IdmpLimits, IdmpKey};
+use keyspace::types::stream::{IdmpKey, IdmpLimits};
 use std::ops::RangeInclusive;
 
 /// `IDMP producer id` or `IDMPAUTO producer`.

@@ -29,7 +29,9 @@ impl<'a> Filter<'a> {
                 return Err(ReplyError::SYNTAX);
             }
         }
-        let (start, end, count) = (args.bytes()?, args.bytes()?, args.bytes()?);
+        let start = args.bytes()?;
+        let end = args.bytes()?;
+        let count = args.bytes()?;
         let count = parse_i64(count).ok_or(ReplyError::NOT_INTEGER)?.max(0) as usize;
         let start = StreamId::parse_start(start).map_err(stream_error)?;
         let end = StreamId::parse_end(end).map_err(stream_error)?;

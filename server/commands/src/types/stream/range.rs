@@ -3,7 +3,9 @@
 use super::*;
 
 fn range(cx: &mut Cx<'_>, args: &mut Args<'_>, reverse: bool) -> HandlerResult {
-    let (key, first, second) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let first = args.bytes()?;
+    let second = args.bytes()?;
     let (start, end) = if reverse { (second, first) } else { (first, second) };
     let start = StreamId::parse_start(start).map_err(stream_error)?;
     let end = StreamId::parse_end(end).map_err(stream_error)?;

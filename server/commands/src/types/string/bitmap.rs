@@ -111,7 +111,8 @@ fn bit_range(len: usize, start: i64, end: i64, by_bits: bool) -> Option<(u64, u6
     let unit = if by_bits { 1 } else { 8 };
     let total = len as i64 * 8 / unit;
     let from_end = |n: i64| if n < 0 { (total + n).max(0) } else { n };
-    let (start, end) = (from_end(start), from_end(end).min(total - 1));
+    let start = from_end(start);
+    let end = from_end(end).min(total - 1);
     (start <= end).then(|| ((start * unit) as u64, (end * unit + unit - 1) as u64))
 }
 
@@ -414,7 +415,8 @@ fn steps(ops: &mut [(BitfieldSpec, BitfieldOp)]) -> impl Iterator<Item = Bitfiel
 fn bitfield_of(cx: &mut Cx<'_>, args: &mut Args<'_>, read_only: bool) -> HandlerResult {
     let key = args.key()?;
     let mut ops = parse_ops(cx, args)?;
-    let last = ops.iter().filter(|(_, op)| !matches!(op, BitfieldOp::Get)).map(|(field, _)| field.last()).max();
+    let last =
+        ops.iter().filter(|(_, op)| !matches!(op, BitfieldOp::Get)).map(|(field, _)| field.last()).max();
     let mut replies = Vec::new();
     match last {
         Some(_) if read_only => {

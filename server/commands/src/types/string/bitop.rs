@@ -178,7 +178,8 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResu
     }
     let held = |key, found: bool| if found { cx.keys.held(key).map(Entry::value) } else { None };
     let keys = args.argv().tail(3);
-    let sources: Vec<_> = keys.iter().zip(found).map(|(key, found)| SourceString::of(held(key, found))).collect();
+    let sources: Vec<_> =
+        keys.iter().zip(found).map(|(key, found)| SourceString::of(held(key, found))).collect();
     let mut result = match sources.iter().all(SourceString::is_plain) {
         true => combine.all::<CACHED_PIECE>(&sources, len),
         false => combine.all::<DECODED_PIECE>(&sources, len),

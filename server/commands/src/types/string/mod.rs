@@ -247,7 +247,9 @@ fn setnx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn set_expiring(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResult {
-    let (key, text, value) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let text = args.bytes()?;
+    let value = args.bytes()?;
     let at_ms = unit.at_ms(text, cx)?;
     store(cx, key, value, Some(at_ms));
     cx.keys.event(EventClasses::GENERIC, "expire", key);

@@ -37,7 +37,9 @@ fn strlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn setrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, offset, patch) = (args.key()?, args.i64()?, args.bytes()?);
+    let key = args.key()?;
+    let offset = args.i64()?;
+    let patch = args.bytes()?;
     let offset = usize::try_from(offset).map_err(|_| ReplyError::OFFSET_OUT_OF_RANGE)?;
     let old = cx.keys.find(key).map(Entry::value);
     let present = old.is_some();
@@ -63,7 +65,9 @@ fn setrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn getrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, start, end) = (args.key()?, args.i64()?, args.i64()?);
+    let key = args.key()?;
+    let start = args.i64()?;
+    let end = args.i64()?;
     // Sending a range without copying keeps the whole string in memory, which the client's memory limits would not
     // account for. Copy the range if the client has such a limit.
     let sends_directly = cx.can_send_directly() && !has_memory_limit(cx.session, cx.settings);
@@ -89,7 +93,8 @@ fn range_of(len: usize, start: i64, end: i64) -> Range<usize> {
         return 0..0;
     }
     let from_end = |i: i64| if i < 0 { (len + i).max(0) } else { i };
-    let (start, end) = (from_end(start), from_end(end).min(len - 1));
+    let start = from_end(start);
+    let end = from_end(end).min(len - 1);
     if start > end || len == 0 { 0..0 } else { start as usize..end as usize + 1 }
 }
 

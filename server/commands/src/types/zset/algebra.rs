@@ -242,7 +242,8 @@ fn sources<'k>(values: &'k [Option<ValueRef<'_>>]) -> Vec<Option<SetOperand<'k>>
 
 fn reply_result(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> HandlerResult {
     let query = CombineArgs::parse(cx, args, operation, ResultMode::Reply)?;
-    let (keys, reply) = (&cx.keys, &mut cx.reply);
+    let keys = &cx.keys;
+    let reply = &mut cx.reply;
     let values = values(keys, &query.names);
     let result = query.run(&sources(&values));
     let nested = query.with_scores && reply.resp == Resp::V3;

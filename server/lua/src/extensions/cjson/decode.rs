@@ -3,7 +3,7 @@
 use super::Settings;
 use crate::extensions::{DEPTH_MAX, list_for};
 use crate::meter::{BYTES_PER_STEP, CHUNK_LEN};
-use crate::{MeteredVec, Error, Lua, Result, Str, Value, number};
+use crate::{Error, Lua, MeteredVec, Result, Str, Value, number};
 
 pub(super) fn decode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     if lua.arg_count() != 1 {

@@ -3,7 +3,7 @@
 use super::{NonFinitePolicy, Settings};
 use crate::extensions::{DEPTH_MAX, IntegerKeySummary};
 use crate::meter::CHUNK_LEN;
-use crate::{MeteredVec, Error, Lua, Result, Str, Table, Value, ValueView, number};
+use crate::{Error, Lua, MeteredVec, Result, Str, Table, Value, ValueView, number};
 
 pub(super) fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     if lua.arg_count() != 1 {
@@ -58,7 +58,8 @@ impl Encoder<'_> {
         // Encode the table as an object if its highest key exceeds `i32::MAX`. This matches lua-cjson, where that key
         // overflows an `int` and becomes negative.
         let fits = |keys: &IntegerKeySummary| keys.max <= f64::from(i32::MAX);
-        let Some(IntegerKeySummary { max, count }) = IntegerKeySummary::of(self.lua, table)?.filter(fits) else {
+        let Some(IntegerKeySummary { max, count }) = IntegerKeySummary::of(self.lua, table)?.filter(fits)
+        else {
             return Ok(0);
         };
         let ratio = self.settings.sparse_ratio.get();
@@ -106,7 +107,9 @@ impl Encoder<'_> {
     fn number(&mut self, n: f64) -> Result<()> {
         self.lua.charge(16)?;
         match self.settings.encode_invalid.get() {
-            NonFinitePolicy::Refused if !n.is_finite() => Err(self.refuse(n.into(), "must not be NaN or Inf")),
+            NonFinitePolicy::Refused if !n.is_finite() => {
+                Err(self.refuse(n.into(), "must not be NaN or Inf"))
+            }
             NonFinitePolicy::Null if !n.is_finite() => self.out.extend(b"null"),
             _ if n.is_nan() => self.out.extend(b"nan"),
             _ => self.out.extend(&number::general(n, self.settings.precision.get() as usize)),

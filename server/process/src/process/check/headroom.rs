@@ -1,6 +1,6 @@
 //! Prevents a trial load (`check-config` or `check-aof`) from using memory that a running server needs.
 
-use config::container::{ProcessCgroups, CgroupUsage, system_memory_bytes, usable_memory_bytes};
+use config::container::{CgroupUsage, ProcessCgroups, system_memory_bytes, usable_memory_bytes};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 use platform::kernel_file::{MEMORY_INFO, OWN_STATUS};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};

@@ -80,7 +80,8 @@ pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
     }
     ready::wait(deployment, None)?;
     let roles = status::roles(local)?;
-    let (auth, interrupt) = (&local.auth, deployment.interrupt);
+    let auth = &local.auth;
+    let interrupt = deployment.interrupt;
     in_parallel(roles.iter().filter(|server| server.master.is_none()), |master| {
         let followers = roles.iter().filter(|server| server.master == Some(master.port.into()));
         let addresses: Vec<Address> = followers.map(|server| Address::local(server.port)).collect();

@@ -5,7 +5,7 @@
 //! when it runs again. Sentinels hold no data, so they stay on real time.
 
 use super::status::{State, running};
-use config::test_clock::{OFFSET_MAX_MS, ClockShiftReport, ClockShiftRequest};
+use config::test_clock::{ClockShiftReport, ClockShiftRequest, OFFSET_MAX_MS};
 use local::dir::{NodeDir, Role};
 use local::process;
 use local::up::LocalDeployment;

@@ -13,9 +13,9 @@ use crate::args::control::ControlArgs;
 use baseline::Baseline;
 use clock::Clock;
 use common::print_line;
-use local::template::DeploymentTemplate;
 use local::dir::{NodeDir, Role};
 use local::options::StartCommand;
+use local::template::DeploymentTemplate;
 use local::{conf, process};
 use nix::sys::signal::{Signal, raise};
 use nix::unistd::Pid;
@@ -239,7 +239,8 @@ impl<'a> Session<'a> {
             self.log_starts = self.nodes().iter().map(process::log_len).collect();
             return Ok(());
         }
-        (self.baseline, self.has_paused) = (None, false);
+        self.baseline = None;
+        self.has_paused = false;
         self.log_starts.fill(0);
         self.clock = Clock::default();
         self.deployment.renew()?;

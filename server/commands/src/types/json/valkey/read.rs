@@ -227,8 +227,11 @@ fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
 }
 
 pub(crate) fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, path, wanted) = (args.key()?, args.bytes()?, args.bytes()?);
-    let (start, end) = (args.next_opt().map_or(Ok(0), integer)?, args.next_opt().map_or(Ok(0), integer)?);
+    let key = args.key()?;
+    let path = args.bytes()?;
+    let wanted = args.bytes()?;
+    let start = args.next_opt().map_or(Ok(0), integer)?;
+    let end = args.next_opt().map_or(Ok(0), integer)?;
     finish(args)?;
     if cx.keys.find(key).is_none() {
         return Err(NO_KEY);
@@ -243,7 +246,8 @@ pub(crate) fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Returns the first index of `wanted` in `start..end`, or -1. An `end` of 0 or -1 means the end of the array.
 fn position(array: Array<'_>, wanted: View<'_>, start: i64, end: i64) -> i64 {
-    let (start, end) = (start.max(0), if matches!(end, -1 | 0) { array.len() as i64 } else { end.max(0) });
+    let start = start.max(0);
+    let end = if matches!(end, -1 | 0) { array.len() as i64 } else { end.max(0) };
     let found = array.range(start as usize..end as usize).position(|element| is_equal(element, wanted));
     found.map_or(-1, |offset| start + offset as i64)
 }

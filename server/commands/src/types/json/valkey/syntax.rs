@@ -72,7 +72,9 @@ pub(crate) fn mset<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     }
     let mut writes = Vec::with_capacity(args.left() / 3);
     while !args.is_empty() {
-        let (key, path, text) = (args.key()?, args.bytes()?, args.bytes()?);
+        let key = args.key()?;
+        let path = args.bytes()?;
+        let text = args.bytes()?;
         writes.push((key, WriteCommand { path, operation: Operation::Set(text, SetMode::Always) }));
     }
     Ok(Some(WriteRequest::Several(writes)))

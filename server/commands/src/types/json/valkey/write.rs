@@ -7,8 +7,8 @@
 use super::super::{budget, document_mut, rules, set, values};
 use super::syntax::{ParseFn, WriteRequest};
 use super::{NO_KEY, SYNTAX, WRONG_TYPE, error};
-use crate::common::prelude::*;
 use crate::common::memory_check::MemoryCheck;
+use crate::common::prelude::*;
 use foldhash::HashMap;
 use json::valkey::{
     Edits, Error, LimitMode, Operation, Path, RedisCompatibility, ReplicatedCommand, WriteCommand, WritePlan,
@@ -178,7 +178,9 @@ pub(crate) fn write(
         WriteRequest::One((key, write)) => {
             write_one(cx, (key, &write.operation), changes.remove(0), &mut budget.budget, logs_effects)?;
         }
-        WriteRequest::Several(writes) => write_several(cx, writes, changes, &mut budget.budget, logs_effects)?,
+        WriteRequest::Several(writes) => {
+            write_several(cx, writes, changes, &mut budget.budget, logs_effects)?
+        }
     }
     if cx.keys.is_logged() && !logs_effects && cx.keys.changes() > changes_before {
         rules::log_marked(cx, PORTABLE, argv);
@@ -344,7 +346,8 @@ fn write_several(
         };
         let done = match change {
             KeyChange::Replace(new) => {
-                (draft.root, draft.is_replaced) = (new, true);
+                draft.root = new;
+                draft.is_replaced = true;
                 AppliedWrite::Document
             }
             KeyChange::Within(plan) if !plan.edits.is_empty() => {
@@ -355,7 +358,8 @@ fn write_several(
         draft.done = std::mem::replace(&mut draft.done, AppliedWrite::Document).and(done);
         draft.writes += 1;
     }
-    for DraftDocument { key, root, is_replaced, writes, done } in drafts.into_iter().filter(|draft| draft.writes > 0)
+    for DraftDocument { key, root, is_replaced, writes, done } in
+        drafts.into_iter().filter(|draft| draft.writes > 0)
     {
         let has_lost_expiry = store(cx, key, root, is_replaced)?;
         (0..writes).for_each(|_| cx.keys.changed(key, EVENTS, "json.mset"));

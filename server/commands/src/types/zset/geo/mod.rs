@@ -82,7 +82,9 @@ fn geoadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn geodist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, from, to) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let from = args.bytes()?;
+    let to = args.bytes()?;
     let unit = match args.left() {
         0 => 1.0,
         1 => unit_meters(args)?,

@@ -89,7 +89,8 @@ fn partition<T>(
         last -= 1;
     }
     // Move the elements equal to the pivot into the middle.
-    let (less, greater) = (next - left_equals, right_equals - last);
+    let less = next - left_equals;
+    let greater = right_equals - last;
     let moved = left_equals.min(less);
     swap_runs(values, 0, next - moved, moved);
     let moved = greater.min(len - right_equals);
@@ -121,7 +122,9 @@ fn choose_pivot<T>(values: &[T], compare: &mut impl FnMut(&T, &T) -> Ordering) -
             c
         }
     };
-    let (first, middle, last) = (0, len / 2, len - 1);
+    let first = 0;
+    let middle = len / 2;
+    let last = len - 1;
     if len <= SHORT {
         middle
     } else if len <= LONG {

@@ -100,7 +100,11 @@ impl ParseContext<'_> {
 
 impl Query {
     /// Parses the arguments after the keys.
-    fn parse(args: &mut Args<'_>, form: CommandSyntax, context: ParseContext<'_>) -> Result<Query, ReplyError> {
+    fn parse(
+        args: &mut Args<'_>,
+        form: CommandSyntax,
+        context: ParseContext<'_>,
+    ) -> Result<Query, ReplyError> {
         let mut query = Query::default();
         if let CommandSyntax::Radius { by_member, .. } = form {
             query.parse_circle(args, by_member, context)?;
@@ -113,7 +117,12 @@ impl Query {
     }
 
     /// Parses the fixed arguments of GEORADIUS and GEORADIUSBYMEMBER.
-    fn parse_circle(&mut self, args: &mut Args<'_>, by_member: bool, context: ParseContext<'_>) -> HandlerResult {
+    fn parse_circle(
+        &mut self,
+        args: &mut Args<'_>,
+        by_member: bool,
+        context: ParseContext<'_>,
+    ) -> HandlerResult {
         self.center = if by_member { context.location_of(args.bytes()?)? } else { Some(point(args)?) };
         // Skip the radius and unit: GEORADIUSBYMEMBER in Redis does not validate them if the key does not exist.
         if by_member && context.zset.is_none() {
@@ -153,10 +162,12 @@ impl Query {
             }
             self.count = Some(count as usize);
         } else if left > 1 && may_store && args.flag("STORE") {
-            (self.store, self.store_dist) = (Some(args.position()), false);
+            self.store = Some(args.position());
+            self.store_dist = false;
             args.key()?;
         } else if left > 1 && may_store && args.flag("STOREDIST") {
-            (self.store, self.store_dist) = (Some(args.position()), true);
+            self.store = Some(args.position());
+            self.store_dist = true;
             args.key()?;
         } else if form == (CommandSyntax::Search { stores: true }) && args.flag("STOREDIST") {
             self.store_dist = true;
@@ -181,9 +192,11 @@ impl Query {
         } else if is_polygon {
             return Err(ReplyError::SYNTAX);
         } else if left > 1 && !self.from_location && args.flag("FROMMEMBER") {
-            (self.center, self.from_member) = (context.location_of(args.bytes()?)?, true);
+            self.center = context.location_of(args.bytes()?)?;
+            self.from_member = true;
         } else if left > 2 && !self.from_member && args.flag("FROMLONLAT") {
-            (self.center, self.from_location) = (Some(point(args)?), true);
+            self.center = Some(point(args)?);
+            self.from_location = true;
         } else if left > 2 && !is_rectangle && args.flag("BYRADIUS") {
             self.shape = Some(circle(args)?);
         } else if left > 3 && !is_circle && args.flag("BYBOX") {
