@@ -195,7 +195,7 @@ fn replace_measures_with_the_dictionary_that_the_target_will_use() {
     let target = Server::start(Kind::Balas, &SETTINGS[1..]);
     write(&mut target.client(), 99, 0..64);
     target.ok(&["SET", "kept", &record(99, 0)]);
-    let limit = (counted_bytes(&target) + (2 << 20)).to_string();
+    let limit = (counted_bytes(&target) + 1_200_000).to_string();
     target.ok(&["CONFIG", "SET", "value-compression", "yes", "maxmemory", &limit]);
     wait_until_compressed(&target, 65);
     let replace =
