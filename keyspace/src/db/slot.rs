@@ -12,6 +12,7 @@
 //! An empty slot needs no other memory. Each operation hashes its key once.
 
 mod expiring;
+mod sharing;
 mod timed;
 
 pub use timed::ExpiringFieldsMut;

@@ -12,7 +12,6 @@
 
 mod live;
 mod plain;
-mod sharing;
 mod timed;
 mod timed_flat;
 mod timed_table;
@@ -371,6 +370,13 @@ impl HashValue {
     /// Removes the named fields. On return, `names` lists only the fields that were actually removed.
     pub fn remove_all(&mut self, names: &mut Vec<Box<[u8]>>) {
         names.retain(|name| self.remove(name));
+    }
+
+    pub(crate) fn convert_to_table(&mut self) {
+        match &mut self.repr {
+            Repr::Plain(plain) => plain.convert_if(|_| true),
+            Repr::Timed(timed) => timed.convert_if(|_| true),
+        }
     }
 
     /// Applies a change that may add the first expiry or remove the last, and converts the representation accordingly.

@@ -1,8 +1,9 @@
-//! Converts a hash to a table, so that a search index can [share](super::LiveFields::share) its vectors.
+//! Converts a hash to a table, so that a search index can [share](crate::types::hash::LiveFields::share) its vectors.
 
-use super::{HashValue, Repr};
 use crate::types::value_type::ValueType;
-use crate::{Entry, SlotData};
+use super::SlotData;
+use crate::entry::Entry;
+use crate::types::hash::HashValue;
 
 /// A copy of a shorter value takes less memory than the overhead of a table.
 const MIN_SHARED_BYTES: usize = 128;
@@ -28,15 +29,6 @@ impl Entry {
         });
         if needs_table && let Some(mut hash) = self.collection_mut::<HashValue>() {
             hash.convert_to_table();
-        }
-    }
-}
-
-impl HashValue {
-    fn convert_to_table(&mut self) {
-        match &mut self.repr {
-            Repr::Plain(plain) => plain.convert_if(|_| true),
-            Repr::Timed(timed) => timed.convert_if(|_| true),
         }
     }
 }
