@@ -362,7 +362,7 @@ impl Machine {
         };
         // A loading master accepts no writes, so that time does not make the data older.
         let node = &self.nodes[master];
-        let age_ms = age_ms - node.starting_since_ms.map_or(0, |since_ms| node.data_received_ms - since_ms);
+        let age_ms = age_ms - node.startup.map_or(0, |startup| node.data_received_ms - startup.since_ms);
         let age_ms = if age_ms > timeout_ms { age_ms - timeout_ms } else { age_ms };
         let limit_ms = timeout_ms.saturating_mul(self.config.replica_validity_factor);
         age_ms <= limit_ms.saturating_add(self.config.repl_ping_period_ms)

@@ -128,11 +128,21 @@ impl Machine {
         self.todo.save_and_update();
     }
 
-    /// If a master has disconnected without finishing its load, returns when its first attempt began. Timeouts count
+    /// If a master has disconnected without finishing its load, returns when its first attempt failed. Timeouts count
     /// from then, because a master in a restart loop answers pings during each attempt.
     pub(super) fn failed_startup_ms(&self, idx: NodeIdx) -> Option<i64> {
         let node = &self.nodes[idx];
-        node.starting_since_ms.filter(|_| node.is_voter() && self.answered_links(idx).next().is_none())
+        node.startup?.failed_ms.filter(|_| node.is_voter() && self.answered_links(idx).next().is_none())
+    }
+
+    /// Records when a loading peer first disconnects.
+    pub(super) fn watch_startup(&mut self, cx: &Cx<'_>, idx: NodeIdx) {
+        if self.nodes[idx].startup.is_some()
+            && self.answered_links(idx).next().is_none()
+            && let Some(startup) = &mut self.nodes[idx].startup
+        {
+            startup.failed_ms.get_or_insert(cx.now_ms);
+        }
     }
 
     /// Flags an unresponsive node as PFAIL.

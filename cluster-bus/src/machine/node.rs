@@ -103,8 +103,8 @@ pub(crate) struct Node {
     pub fail_reports: Vec<(NodeIdx, i64)>,
     pub supported_extensions: SupportedExtensions,
     pub abilities: Capabilities,
-    /// Since when the peer has been loading its files at startup, including failed attempts, in Unix milliseconds.
-    pub starting_since_ms: Option<i64>,
+    /// Set while the peer is loading its files at startup, and between failed attempts.
+    pub startup: Option<Startup>,
     /// The `currentEpoch` in the peer's last message.
     pub heard_epoch: Epoch,
     pub process: MasterProcess,
@@ -124,6 +124,16 @@ pub(crate) struct Node {
     pub unanswered_meet_ms: Option<i64>,
     /// The sequence number of the last heartbeat that gossiped about the peer. See `Machine::heartbeats_sent`.
     pub gossiped_in: u64,
+}
+
+/// A peer's attempts to load its files. Times are in Unix milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Startup {
+    pub since_ms: i64,
+    /// The process that made the first attempt.
+    first_run_id: u64,
+    /// When that process disconnected.
+    pub failed_ms: Option<i64>,
 }
 
 impl Node {
@@ -163,7 +173,7 @@ impl Node {
             fail_reports: Vec::new(),
             supported_extensions: SupportedExtensions::default(),
             abilities: Capabilities::default(),
-            starting_since_ms: None,
+            startup: None,
             heard_epoch: Epoch(0),
             process: MasterProcess::default(),
             lease: Lease::default(),
@@ -182,8 +192,13 @@ impl Node {
     pub(super) fn note_sender(&mut self, now_ms: i64, header: &Header<'_>) {
         self.seen_alive = true;
         self.abilities = Capabilities::of(header);
-        let is_starting = header.balas.is_some_and(|fields| fields.is_starting);
-        self.starting_since_ms = is_starting.then_some(self.starting_since_ms.unwrap_or(now_ms));
+        self.startup = header.balas.filter(|fields| fields.is_starting).map(|fields| {
+            let first = Startup { since_ms: now_ms, first_run_id: fields.run_id, failed_ms: None };
+            let mut startup = self.startup.unwrap_or(first);
+            // If the first process is still there, only its links have failed.
+            startup.failed_ms.take_if(|_| fields.run_id == startup.first_run_id);
+            startup
+        });
         self.heard_epoch = header.current_epoch;
     }
 
@@ -194,7 +209,7 @@ impl Node {
 
     /// Whether the node is reachable, and is loading its files at startup.
     pub(super) fn is_loading(&self) -> bool {
-        self.starting_since_ms.is_some() && !self.has(NodeFlags::FAILING)
+        self.startup.is_some() && !self.has(NodeFlags::FAILING)
     }
 
     pub(super) fn has(&self, flags: NodeFlags) -> bool {

@@ -64,7 +64,7 @@ impl Machine {
             return false;
         }
         self.nodes[master].process = MasterProcess { serving_run, ended_ms: None };
-        self.nodes[master].starting_since_ms = None;
+        self.nodes[master].startup = None;
         if self.me().master == Some(master) {
             self.sync.master_ended_ms = None;
             if !is_same_run {

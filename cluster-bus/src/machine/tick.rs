@@ -23,6 +23,7 @@ impl Machine {
         self.ping_random(cx);
         for idx in self.nodes.indices() {
             self.expire_doubt(cx, idx);
+            self.watch_startup(cx, idx);
             self.check_node(cx, idx);
             self.keep_idle_link(cx, idx);
         }

@@ -403,15 +403,16 @@ fn fail_to_load(cluster: &mut Cluster, ticks: usize) {
 }
 
 #[test]
-fn a_master_that_loads_for_many_timeouts_is_replaced_only_when_the_load_fails() {
+fn a_master_that_loads_for_many_timeouts_is_replaced_only_a_timeout_after_the_load_fails() {
     for syncs_each_write in [false, true] {
         let mut cluster = with_stopped_master();
         cluster.machines[3].replication.syncs_each_write = syncs_each_write;
         cluster.tick(10);
         // This exceeds the limit of `cluster-replica-validity-factor`.
         fail_to_load(&mut cluster, 2000);
+        cluster.tick(143);
         assert!(!cluster.machines[3].is_master());
-        cluster.tick(5);
+        cluster.tick(30);
         assert!(cluster.machines[3].is_master());
     }
 }
@@ -430,7 +431,7 @@ fn a_master_in_a_restart_loop_is_replaced_even_without_a_fast_failover() {
     for (number, change) in variants.into_iter().enumerate() {
         let mut cluster = with_stopped_master();
         change(&mut cluster.machines[3].replication);
-        for _ in 0..3 {
+        for _ in 0..4 {
             fail_to_load(&mut cluster, 50);
             assert!(!cluster.machines[3].is_master(), "variant {number}");
             cluster.tick(5);
