@@ -70,7 +70,8 @@ fn a_restore_overrides_an_earlier_recovery() {
     let uptime = || shard.second.info_number("uptime_in_seconds");
     let recovered_at = uptime();
     wait_until("a second has passed", SOON, || uptime() > recovered_at + 1);
-    fs::write(shard.first.dir.join("this-backup-is-right"), "").expect("the marker");
+    let marker = fs::File::create(shard.first.dir.join("this-backup-is-right")).expect("the marker");
+    marker.set_modified(std::time::UNIX_EPOCH).expect("an old time, as after unpacking an archive");
     shard.first.restart();
     wait_until("the other node has the dump", SOON, || shard.second.ask_line("DBSIZE") == "1000");
 }

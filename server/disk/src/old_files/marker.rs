@@ -16,6 +16,7 @@ use os::{clock, log};
 use persistence::storage::sync_dir;
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// A marker that was found and removed.
@@ -183,9 +184,11 @@ fn remove_data_files(settings: &Settings) -> io::Result<()> {
 /// would apply at every restart and undo the writes of any newer master.
 pub fn take_marker(dir: &Path) -> Option<RestoreMarker> {
     let marker = dir.join(BACKUP_MARK);
-    let modified = marker.metadata().ok()?.modified().ok();
-    let age = modified.and_then(|time| time.elapsed().ok()).unwrap_or_default();
-    let created_ms = clock::steady_ms() - age.as_millis() as i64;
+    let file = marker.metadata().ok()?;
+    // Copying can preserve an old modification time, but not the inode's change time.
+    let (seconds, nanoseconds) = (file.ctime(), file.ctime_nsec()).max((file.mtime(), file.mtime_nsec()));
+    let file_ms = seconds.saturating_mul(1000).saturating_add(nanoseconds / 1_000_000);
+    let created_ms = clock::steady_ms() - clock::now_ms().saturating_sub(file_ms).max(0);
     let result = fs::remove_file(marker).and_then(|()| sync_dir(dir));
     log::warning(&match &result {
         Ok(()) => format!(
