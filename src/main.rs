@@ -66,7 +66,7 @@ fn main() -> ExitCode {
 
 /// What remains to be done after [`dispatch`].
 enum DispatchOutcome {
-    Serve(Box<server_args::Start>),
+    Serve(Box<server_args::StartupOptions>),
     Exit(ExitCode),
 }
 

@@ -251,7 +251,7 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
                 (Some(_), MembershipState::Dropped) => {}
                 (Some(reason), _) => {
                     replica.state = MembershipState::Dropped;
-                    staying = staying - 1;
+                    staying -= 1;
                     changes.push((replica.id.clone(), RosterChange::Dropped(reason)));
                 }
                 (None, MembershipState::Dropped) if std::mem::replace(&mut replica.has_returned, true) => {}

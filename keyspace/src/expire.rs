@@ -212,7 +212,7 @@ impl IdmpExpireCycle {
             return false;
         };
         let Some((key, stream)) = guard.next_extended_stream(self.key.as_deref()) else {
-            self.slot = self.slot + 1;
+            self.slot += 1;
             self.key = None;
             return true;
         };
@@ -232,7 +232,7 @@ impl IdmpExpireCycle {
             let db = keyspace.db(self.db)?;
             let Some(slot) = db.extended_stream_counts().and_then(|key_counts| key_counts.next(self.slot))
             else {
-                self.db = self.db + 1;
+                self.db += 1;
                 self.slot = 0;
                 self.key = None;
                 continue;
@@ -244,7 +244,7 @@ impl IdmpExpireCycle {
             if let Some(guard) = db.try_lock_for(slot, TIMEOUT) {
                 return Some(guard);
             }
-            self.slot = self.slot + 1;
+            self.slot += 1;
             self.key = None;
         }
     }

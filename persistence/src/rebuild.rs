@@ -69,7 +69,7 @@ fn count_commands(mut bytes: &[u8]) -> usize {
     let mut count = 0;
     while let Ok(ParseStep::Command { consumed }) = progress.advance(bytes, &limits) {
         bytes = &bytes[consumed..];
-        count = count + 1;
+        count += 1;
         progress.reset();
     }
     count

@@ -94,7 +94,7 @@ impl<'a> Array<'a> {
                 Node::Branch(_, parts) => {
                     let (at, start) = locate(parts, index);
                     node = &parts[at].array;
-                    index = index - start;
+                    index -= start;
                 }
                 _ => return Leaf::Items([].iter()),
             }

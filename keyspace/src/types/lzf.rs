@@ -171,7 +171,7 @@ fn write_literals(mut input: &[u8], mut count: usize, out: &mut Vec<u8>) {
         out.push(run as u8 - 1);
         append_first(run, input, out);
         input = &input[run..];
-        count = count - run;
+        count -= run;
     }
 }
 

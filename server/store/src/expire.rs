@@ -78,9 +78,9 @@ fn run_while_useful(
     let mut met = 0;
     let mut expired = 0;
     while let Some(step) = step() {
-        steps = steps + 1;
-        met = met + step.met;
-        expired = expired + step.expired;
+        steps += 1;
+        met += step.met;
+        expired += step.expired;
         let are_at_most = |percent: usize| expired * 100 <= met * percent;
         if !budget.allows_step() {
             return if are_at_most(BACKLOG_PERCENT) {

@@ -107,8 +107,8 @@ impl ExpiryHelper {
         let mut remove = |slot: &mut SlotGuard<'_>, key: &[u8]| data.remove_expired_key(slot, key, effects);
         while expired < owed && (met < SAMPLE_KEYS || expired * 100 > met * BACKLOG_PERCENT) {
             let Some(step) = self.cycle.probe(db, now_ms, STEP, &mut remove) else { break };
-            met = met + step.met.max(1);
-            expired = expired + step.expired;
+            met += step.met.max(1);
+            expired += step.expired;
         }
         expired
     }

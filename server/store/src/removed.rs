@@ -57,7 +57,7 @@ impl SlotDeletion {
         }
         self.db = slot.db_index();
         if slot.is_empty() {
-            self.db = self.db + 1;
+            self.db += 1;
             self.cursor = 0;
         }
     }

@@ -92,7 +92,7 @@ impl Workers {
                 Some(Message::Finished { latencies: part, at }) => {
                     latencies.add(&part);
                     ended = ended.max(at);
-                    running = running - 1;
+                    running -= 1;
                 }
                 _ => {
                     let current = Sample { elapsed: clock::now() - began, tally: self.load.tally() };

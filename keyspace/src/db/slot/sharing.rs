@@ -1,8 +1,8 @@
 //! Converts a hash to a table, so that a search index can [share](crate::types::hash::LiveFields::share) its vectors.
 
-use crate::types::value_type::ValueType;
 use super::SlotData;
 use crate::entry::Entry;
+use crate::object::ValueType;
 use crate::types::hash::HashValue;
 
 /// A copy of a shorter value takes less memory than the overhead of a table.

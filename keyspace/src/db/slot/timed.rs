@@ -20,7 +20,7 @@ impl Entry {
     #[inline]
     pub fn timed_fields(&self) -> Option<Ref<'_, HashValue>> {
         match self.packed() {
-            Some((Packing::TimedHash, _)) => self.collection(),
+            Some((Packing::ExpiringHash, _)) => self.collection(),
             _ => self.timed_object().map(Ref::outside),
         }
     }
@@ -30,7 +30,7 @@ impl Entry {
     #[inline]
     pub fn first_field_expiry_ms(&self) -> Option<i64> {
         match self.packed() {
-            Some((Packing::TimedHash, bytes)) => first_packed_ms(bytes),
+            Some((Packing::ExpiringHash, bytes)) => first_packed_ms(bytes),
             _ => self.timed_object()?.first_expiry_ms(),
         }
     }

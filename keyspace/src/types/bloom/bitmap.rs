@@ -178,7 +178,7 @@ impl Bitmap {
             };
             let len = part.len().min(bytes.len());
             part[..len].copy_from_slice(&bytes[..len]);
-            at = at + len;
+            at += len;
             bytes = &bytes[len..];
         }
     }

@@ -204,7 +204,7 @@ impl ValueType for HashValue {
         match &self.repr {
             Repr::Plain(fields) => Some((Packing::Hash, Cow::Borrowed(fields.pack()?))),
             Repr::Timed(timed) => match &**timed {
-                ExpiringHash::FlatRecords(flat) => Some((Packing::TimedHash, Cow::Owned(flat.pack()?))),
+                ExpiringHash::FlatRecords(flat) => Some((Packing::ExpiringHash, Cow::Owned(flat.pack()?))),
                 ExpiringHash::Table(_) => None,
             },
         }
@@ -213,7 +213,7 @@ impl ValueType for HashValue {
 
 impl FromPack for HashValue {
     fn from_pack(packing: Packing, bytes: PackBytes) -> Self {
-        if packing == Packing::TimedHash {
+        if packing == Packing::ExpiringHash {
             return HashValue {
                 repr: Repr::Timed(Box::new(ExpiringHash::FlatRecords(ExpiringFlatHash::from_pack(bytes)))),
             };

@@ -132,7 +132,7 @@ fn append_fixed(out: &mut Vec<u8>, mantissa: u64, shift: u32) {
     let rest = mantissa - integer.checked_shl(shift).unwrap_or(0);
     let mut fraction = round_shift(u128::from(rest) * u128::from(FRACTION_SCALE), false, shift) as u64;
     if fraction == FRACTION_SCALE {
-        integer = integer + 1;
+        integer += 1;
         fraction = 0;
     }
     out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());

@@ -173,7 +173,7 @@ impl StreamValue {
             if ack {
                 group.assign(entry.id, consumer, now_ms, 1);
             }
-            delivered = delivered + 1;
+            delivered += 1;
             last_id = entry.id;
             if !visit(&entry) || delivered == count {
                 break;

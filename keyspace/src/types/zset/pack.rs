@@ -89,7 +89,7 @@ pub(super) fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
         let mut ahead = rest.clone();
         while ahead.nth(STEP - 1).is_some_and(is_before) {
             rest = ahead.clone();
-            skipped = skipped + STEP;
+            skipped += STEP;
         }
     }
     skipped + rest.take_while(|&pair| is_before(pair)).count()

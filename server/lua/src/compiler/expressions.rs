@@ -32,7 +32,7 @@ impl Compiler<'_> {
         while self.accept(Token::Sign(b','))? {
             self.put_into_next(&mut last)?;
             last = self.expression()?;
-            count = count + 1;
+            count += 1;
         }
         Ok((last, count))
     }

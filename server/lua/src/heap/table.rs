@@ -307,7 +307,7 @@ impl TableData {
             if let Some(count) = counts.get_mut(bits) {
                 *count += used;
             }
-            total = total + used;
+            total += used;
             position = end;
         }
         let mut count_key = |key: Value| {
@@ -413,7 +413,7 @@ impl TableData {
         let mut absent = len + 1;
         while !is_nil(absent) {
             present = absent;
-            absent = absent * 2;
+            absent *= 2;
             if absent > i32::MAX as usize - 2 {
                 // Doubling has found no nil, which takes a contrived table with keys such as 1, 2, 4, ..., 2^30. Fall
                 // back to a linear scan from 1, as Lua 5.1 does, but limit how far the scan goes.

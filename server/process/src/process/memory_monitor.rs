@@ -261,7 +261,7 @@ impl MemoryMonitor<'_> {
         let before_bytes = memory::resident().anonymous_bytes;
         let Some(groups) = ProcessCgroups::own().limited_groups() else { return };
         let own_bytes = memory::resident().anonymous_bytes.max(before_bytes);
-        let limit = |group: container::Group| CgroupLimit {
+        let limit = |group: container::CgroupUsage| CgroupLimit {
             bytes: group.limit_bytes,
             foreign_bytes: group.occupied_bytes.saturating_sub(own_bytes),
         };

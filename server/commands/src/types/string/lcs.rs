@@ -81,8 +81,8 @@ fn runs(a: &[u8], b: &[u8], lengths: &LcsTable) -> Vec<MatchRange> {
     let mut runs: Vec<MatchRange> = Vec::new();
     while i > 0 && j > 0 {
         if a[i - 1] == b[j - 1] {
-            i = i - 1;
-            j = j - 1;
+            i -= 1;
+            j -= 1;
             match runs.last_mut() {
                 Some(run) if (run.a, run.b) == (i + 1, j + 1) => {
                     *run = MatchRange { a: i, b: j, len: run.len + 1 }
