@@ -18,6 +18,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// A marker that was found and removed.
 #[derive(Clone, Copy)]
@@ -185,10 +186,12 @@ fn remove_data_files(settings: &Settings) -> io::Result<()> {
 pub fn take_marker(dir: &Path) -> Option<RestoreMarker> {
     let marker = dir.join(BACKUP_MARK);
     let file = marker.metadata().ok()?;
-    // Copying can preserve an old modification time, but not the inode's change time.
-    let (seconds, nanoseconds) = (file.ctime(), file.ctime_nsec()).max((file.mtime(), file.mtime_nsec()));
-    let file_ms = seconds.saturating_mul(1000).saturating_add(nanoseconds / 1_000_000);
-    let created_ms = clock::steady_ms() - clock::now_ms().saturating_sub(file_ms).max(0);
+    // Copying can preserve an old modification time, but not the creation time. The inode's change time is only a
+    // fallback, because `chown` in a container's entrypoint renews it.
+    let changed = UNIX_EPOCH + Duration::new(file.ctime().unsigned_abs(), file.ctime_nsec() as u32);
+    let touched = file.created().unwrap_or(changed).max(file.modified().unwrap_or(changed));
+    let age = touched.elapsed().unwrap_or_default();
+    let created_ms = clock::steady_ms() - age.as_millis() as i64;
     let result = fs::remove_file(marker).and_then(|()| sync_dir(dir));
     log::warning(&match &result {
         Ok(()) => format!(
